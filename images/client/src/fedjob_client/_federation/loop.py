@@ -23,6 +23,7 @@ from functools import partial
 from typing import Final
 
 from fedjob_client._federation.approval.desk import Desk
+from fedjob_client._federation.approval.standing import StandingStore
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.jobs import ENDED, JobsReview, SiteJobs, close_jobs
 from fedjob_client._federation.key_lists import ALARM, fetch_keys, keep_invited
@@ -299,7 +300,7 @@ class Agent:
         jobs = self._notice.jobs if self._notice else ()
         files = [folder.enrolment_file, folder.keys_file, folder.policy_file_of(self._enrolment)]
         files += [file for job in jobs if job.state not in ENDED for file in folder.job_folder(job.uid).glob("*.json")]
-        files += watched_files(folder)
+        files += watched_files(folder) + StandingStore(folder).files()
         return {file: file_version(file) for file in files}, folder.has_room(), utc_now().date()
 
     async def _reconsider(self) -> None:

@@ -42,6 +42,11 @@ def has_results(notice: JobNotice, target: Path) -> bool:
     return notice.state is JobState.COMPLETE and has_model and not _lacking(notice, target)
 
 
+def received_model(target: Path) -> str | None:
+    """Return the digest of the model that has been stored in a folder."""
+    return _receipt(target).get(JobFile.MODEL)
+
+
 def has_any_result(target: Path) -> bool:
     """Return whether a folder has a result, or has had one."""
     return any((target / name).exists() for name in (RECEIPT, *RESULTS))

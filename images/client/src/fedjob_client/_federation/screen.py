@@ -35,6 +35,8 @@ class Screen:
     """The commands for a terminal."""
     summary: list[str] = field(default_factory=list)
     """Lines that a terminal prints before the sections."""
+    can_stand: bool = False
+    """True for a job that can get a standing approval."""
 
     def lines(self) -> list[str]:
         """Return the screen for a terminal."""

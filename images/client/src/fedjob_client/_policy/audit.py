@@ -85,6 +85,9 @@ class Entry(BaseModel):
     """Who has signed the request for a project's job. In a refusal, it is the name that the request claims."""
     approved: str | None = None
     """In a federation: the digest of the analysis that the site has approved, which is all that the job may ask."""
+    standing: str | None = None
+    """In a ``decision``: the id of a standing approval. If a person gives or renews it, ``analysis`` has ``until`` and
+    ``runsLeft``; if a person revokes it, the ``verdict`` is ``Rejected``. A line without a ``user`` counts a run."""
     code: str | None = None
     """The digest of the archive, if that analysis brings code."""
     image: str | None = None

@@ -1,7 +1,8 @@
 """Count the different tasks that a site's client has taken under each round's number, across its restarts.
 
 A site approves a number of rounds. Without a limit, a server could ask any number of questions by giving them all the
-same round. The file has a line ``PURPOSE ROUND DIGEST`` for each task.
+same round. The file has a line ``PURPOSE ROUND DIGEST`` for each task, and a line ``model DIGEST`` for the
+model that it is about.
 """
 
 import os
@@ -19,6 +20,16 @@ MAX_MODELS: Final = 3
 MAX_QUESTIONS: Final = 20
 """The limit for other tasks. The survey of the sites' columns asks again whenever the answers change its question, or
 a site comes or goes."""
+_MODEL: Final = "model "
+
+
+def shown_models(job_folder: Path, analysis: str) -> set[str]:
+    """Return the digests of the committed models that the tasks of an analysis, given by its digest, were about."""
+    try:
+        lines = (job_folder / f"tasks-{analysis[-32:]}").read_bytes().decode(errors="replace").splitlines()
+    except OSError:
+        return set()
+    return {line.removeprefix(_MODEL) for line in lines if line.startswith(_MODEL)}
 
 
 class TaskHistory:
@@ -41,6 +52,8 @@ class TaskHistory:
             return False
         with self._file.open("ab") as stream:
             stream.write(f"\n{step} {digest}".encode())  # the break also ends a line that a crash has torn
+            if task.base:
+                stream.write(f"\n{_MODEL}{task.base.digest}".encode())
             stream.flush()
             os.fsync(stream.fileno())
         known.add(digest)

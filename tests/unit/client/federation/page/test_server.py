@@ -10,6 +10,7 @@ import pytest
 import requests
 
 from fedjob_client._federation.page.running import page_url, serving_steward
+from fedjob_client._policy.member_wait import MemberWait, store_wait
 from fedjob_client.errors import SettingsError
 from tests.unit.client.federation.approval.hospital import SECURE, a_study
 from tests.unit.client.federation.projects.site import NAME, a_project
@@ -129,3 +130,22 @@ def test_the_address_is_private_and_lasts_until_its_port_is_taken(site, caplog):
     with socket.create_server(("127.0.0.1", first.port)):
         assert served().path != first.path
     assert first.path not in caplog.text
+
+
+@pytest.mark.slow
+def test_a_standing_approval_is_given_listed_and_revoked(site, url):
+    site.announce(a_study("ill ~ age", privacy=SECURE))
+    job = f"{url}job?id={site.notice.uid}"
+    form = {"action": "stand", "version": version(job), "until": "2999-01-31", "runs": "4", "understood": "on"}
+    assert "nothing was approved" in post(job, **form | {"version": "old"}).text
+    assert "tick its box" in post(job, **form | {"understood": ""}).text
+    assert site.answer() == "AwaitingApproval"
+    assert "at most 4 runs from now on" in post(job, **form).text
+    assert site.answer() == "Approved"
+
+    store_wait(site.mandate.folder, MemberWait(cause="Image", detail="<b>no such tag"))
+    overview = get(url).text
+    assert "waits for its image: &lt;b&gt;no such tag" in overview
+    name = re.search(r'name="approval" value="(.*?)"', overview)[1]
+    assert "You have revoked" in post(url, action="revoke", approval=name).text
+    assert site.answer() == "AwaitingApproval: its standing approval was revoked"

@@ -7,14 +7,16 @@ stores anything, so an answer before the approval cannot depend on a patient.
 
 The *agent* is the site's program that polls the federation's *hub*. A `JobRecord` is all that the site has stored about
 a job, with the hub's latest *notice* of it. *Keys* are the other sites' public keys for secure aggregation. A job of an
-approved *project* needs a researcher's signature in place of its own approval.
+approved *project* needs a researcher's signature in place of its own approval, and a *standing approval* covers
+the repetitions of a job.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from fedjob_client._federation.approval.earlier_jobs import check_against_earlier
 from fedjob_client._federation.approval.protection import protection
 from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope
+from fedjob_client._federation.approval.standing import Coverage, coverage
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.requests import REPLAYED, column_keys, covering_project
 from fedjob_client._federation.trust import KeyTrust
@@ -44,6 +46,8 @@ class Assessment:
     message: str = ""
     mandate: Mandate | None = None
     """Set if the policy allows the job. Only with the verdict ``Approved`` may a member get it."""
+    coverage: Coverage = field(default=Coverage(), compare=False)
+    """For a job that would need a person: what its standing approval says."""
 
 
 def subject_of(analysis: JobScope) -> str:
@@ -114,10 +118,17 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     assessment = if_approved(store, record, policy, trust, binding_approval)
     if assessment.mandate is None or by_person:  # the job cannot run anyway, or needs no further consent
         return assessment
-    if not _needs_person(assessment.mandate, policy):
+    if not needs_person(assessment.mandate, policy):
         return assessment
+    covered = coverage(store, record, assessment.mandate.analysis, utc_now())
+    if standing := covered.approval:
+        # A renewal with other columns does not change those of a running job.
+        scope = approval if standing.has_counted(record) else standing.scope
+        return replace(if_approved(store, record, policy, trust, scope), coverage=covered)
     has_outdated_approval = record.approvals and not approval
-    if has_outdated_approval:
+    if covered.reason:
+        reason = covered.reason
+    elif has_outdated_approval:
         reason = "the analysis has changed since its approval"
     elif record.expired:
         reason = "the job has ended at this site before, and its approval with it"
@@ -129,10 +140,11 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
         reason = "a person has to approve the exception"
     else:
         reason = ""
-    return replace(assessment, verdict=Verdict.AWAITING_APPROVAL, message=reason)
+    return replace(assessment, verdict=Verdict.AWAITING_APPROVAL, message=reason, coverage=covered)
 
 
-def _needs_person(mandate: Mandate, policy: SitePolicy) -> bool:
+def needs_person(mandate: Mandate, policy: SitePolicy) -> bool:
+    """Return whether the policy alone cannot approve a job."""
     if mandate.analysis.code or mandate.analysis.image:
         return True
     if mandate.project:

@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Parameter
 
+from fedjob_client._federation.approval.standing_limits import MEANING, read_limits
 from fedjob_client._federation.options import FolderOptions
 from fedjob_client._federation.terminal import require_consent, say
-from fedjob_client.errors import ClientError
+from fedjob_client.errors import ClientError, SettingsError
+from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
 
@@ -38,7 +40,7 @@ def jobs(
     output: Annotated[Literal["text", "json"], Parameter(alias="-o", allow_config=False)] = "text",
     folder: FolderOptions = FolderOptions(),
 ) -> None:
-    """List the federation's projects and jobs at this site, with this site's decision on each and the results.
+    """List this site's projects, standing approvals and jobs, with its decision on each and the results.
 
     Args:
         project: List the analyses of this project instead.
@@ -47,12 +49,13 @@ def jobs(
     """
     with _reviewing(folder) as review:
         projects, problems = ([], []) if project else review.projects()
+        standing, standing_problems = ([], []) if project else review.standing_approvals()
         entries, job_problems = review.jobs(project.removeprefix("project/") if project else None)
-    problems += job_problems
+    problems += standing_problems + job_problems
     if output == "json":
-        say(*json.dumps([*map(_like_job, projects), *entries], indent=2).splitlines())
+        say(*json.dumps([*map(_like_job, projects), *standing, *entries], indent=2).splitlines())
     else:
-        _print(_listing(projects, entries))
+        _print(_listing(projects, standing, entries))
     if problems:
         sys.exit(f"fedjob-client: {printable(problems[0])}")
 
@@ -61,7 +64,7 @@ def show(job: str, /, *, folder: FolderOptions = FolderOptions()) -> None:
     """Show what a job or a project would compute and send. Nothing is sent, and none of its code runs.
 
     Args:
-        job: Name of the job or project, or the first characters of a job's id.
+        job: Name of the job or project, the first characters of a job's id, or standing/ID.
         folder: The site.
     """
     with _reviewing(folder) as review:
@@ -72,6 +75,8 @@ def approve(
     job: Annotated[str, Parameter(allow_config=False)],
     /,
     *,
+    until: Annotated[str | None, Parameter(allow_config=False)] = None,
+    runs: Annotated[str | None, Parameter(allow_config=False)] = None,
     digest: Annotated[str | None, Parameter(allow_config=False)] = None,
     researcher: Annotated[str | None, Parameter(allow_config=False)] = None,
     folder: FolderOptions = FolderOptions(),
@@ -80,12 +85,25 @@ def approve(
 
     Args:
         job: Name of the job or project, or the first characters of a job's id.
+        until: Also approve later jobs with the same settings, up to the end of this day (YYYY-MM-DD, UTC).
+        runs: With --until, the most jobs that may start. [default: 10]
         digest: Approve only the version with this digest. [default: the digest that was last shown to you, if any]
         researcher: Only lift the bar on this researcher of the project.
         folder: The site.
     """
     with _reviewing(folder) as review:
         can_ask = digest is None and researcher is None and _is_interactive()
+        if until is None and runs is not None:
+            raise SettingsError("--runs limits a standing approval; add --until DATE")
+        if until is not None and researcher is not None:
+            raise SettingsError("--until is for a job, and --researcher for a project; leave out one of them")
+        if until is not None:
+            limits = read_limits(until, runs, utc_now())
+            if can_ask:
+                _print(MEANING)
+                require_consent(f"Approve {limits}?", "--digest", is_given=False)
+            _print(review.approve_standing(job, limits, digest))
+            return
         if can_ask and (screen := review.unread_project(job)) and screen.can_approve:
             _print([*replace(screen, next_steps=[]).lines(), ""])
             require_consent("Approve this project?", "--digest", is_given=False)
@@ -103,10 +121,11 @@ def reject(
 ) -> None:
     """Reject a job or a project, or withdraw its approval and stop it at this site.
 
-    Withdrawing from a project ends it for good, and deletes its copy of the rows.
+    Withdrawing from a project ends it for good, and deletes its copy of the rows. Rejecting a job also revokes the
+    standing approval for such jobs.
 
     Args:
-        job: Name of the job or project, or the first characters of a job's id.
+        job: Name of the job or project, the first characters of a job's id, or standing/ID.
         reason: Explanation for the coordinator.
         researcher: Only bar this researcher from the project.
         folder: The site.
@@ -139,15 +158,18 @@ def _like_job(project: dict[str, Any]) -> dict[str, Any]:
     return {"uid": f"project/{project['name']}", "analysis": project["digest"], "results": None} | project
 
 
-def _listing(projects: list[dict[str, Any]], entries: list[dict[str, Any]]) -> Iterator[str]:
-    if projects:
-        yield from _project_table(projects)
-    if projects and entries:
-        yield ""
-    if entries:
-        yield from _table(entries)
-    if not projects and not entries:
-        yield "There are no jobs yet. They arrive while the agent runs."
+def _listing(projects: list[dict[str, Any]], standing: list[dict[str, Any]], jobs: list[dict[str, Any]]) -> list[str]:
+    lines = []
+    for table, entries in ((_project_table, projects), (_standing_table, standing), (_table, jobs)):
+        if entries:
+            lines += ["", *table(entries)]
+    return lines[1:] or ["There are no jobs yet. They arrive while the agent runs."]
+
+
+def _standing_table(entries: list[dict[str, Any]]) -> Iterator[str]:
+    yield f"{'APPROVAL':20}{'STATE':10}{'UNTIL':12}{'RUNS LEFT':11}FOR JOBS LIKE"
+    for entry in entries:
+        yield f"{entry['uid']:20}{entry['state']:10}{entry['until']:12}{entry['runsLeft']:<11}{entry['job']}"
 
 
 def _project_table(projects: list[dict[str, Any]]) -> Iterator[str]:

@@ -16,6 +16,7 @@ from typing import Final
 
 from fedjob_client._federation.approval.assessment import Assessment, assess, final_verdict, subject_of
 from fedjob_client._federation.approval.records import Approval, FirstStart, JobRecord, JobStore
+from fedjob_client._federation.approval.standing import StandingStore
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.projects.cohorts import has_to_wait
 from fedjob_client._federation.projects.records import ProjectStore
@@ -105,11 +106,12 @@ class Desk:
             if assessment.mandate and (project := assessment.mandate.project):
                 may_start = mandate is not None and notice.member_pass is not None and not has_to_wait(project.folder)
                 use_request(self._projects, project, record.notice, may_start=may_start)
-            approval = record.approval
-            # An approved job without a matching stored approval was approved by the policy or a project. Store that.
-            if mandate and (approval is None or approval.columns != mandate.columns):
-                by_policy = Approval(analysis=notice.analysis, columns=mandate.columns, at=utc_now(), by_person=False)
-                self._store.write(record.with_approval(by_policy))
+            if mandate:
+                standing = assessment.coverage.approval
+                record = self._approved(record, mandate, standing.id if standing else None)
+                # Under the same lock as the verdict, so that two jobs cannot both take the last run.
+                if standing and notice.member_pass is not None:
+                    StandingStore(self._folder).count_run(standing, record)
         return self._decision(record, assessment), mandate
 
     def conclude(self, notice: JobNotice) -> Decision | None:
@@ -148,6 +150,19 @@ class Desk:
         """Return whether a person has read or rejected a job. Further jobs must not make the site forget that."""
         record = self._store.read(uid)
         return record is not None and (record.shown is not None or record.rejection is not None)
+
+    def _approved(self, record: JobRecord, mandate: Mandate, standing: str | None) -> JobRecord:
+        """Store the approval of a job that the policy, a project or a standing approval lets run, unless it has one."""
+        stored = record.approval
+        if stored and (stored.columns, stored.standing) == (mandate.columns, standing):
+            return record
+        analysis = record.notice.analysis
+        approval = Approval(
+            analysis=analysis, columns=mandate.columns, at=utc_now(), by_person=False, standing=standing
+        )
+        record = record.with_approval(approval)
+        self._store.write(record)
+        return record
 
     def _decision(self, record: JobRecord, assessment: Assessment) -> Decision:
         notice = record.notice

@@ -6,15 +6,17 @@ A person approves a job's *analysis*, all that it may ask of the site. The hub c
 the site's policy allows the job, it has a *mandate*: the conditions under which the job would run, such as its columns.
 
 A job's *record* is what the site's *agent* has stored about it, with the hub's latest *notice*. The name of a
-project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`` say which of the two is meant.
+project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`` say which of the two is meant, and
+``standing/ID`` names a *standing approval*, which covers the repetitions of a job.
 """
 
 import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, Final
 
+from fedjob_client._federation.approval import standing_review
 from fedjob_client._federation.approval.assessment import Assessment, assess, if_approved
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
@@ -28,6 +30,8 @@ from fedjob_client._federation.approval.description import (
 from fedjob_client._federation.approval.earlier_jobs import objections_from_earlier
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
 from fedjob_client._federation.approval.rosters import other_rosters
+from fedjob_client._federation.approval.standing import PREFIX, StandingStore
+from fedjob_client._federation.approval.standing_limits import MEANING, Limits
 from fedjob_client._federation.approval.summary import summary_lines
 from fedjob_client._federation.approval.trial import findings
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
@@ -48,8 +52,16 @@ from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsE
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import JobState, Verdict
+from fedjob_protocol._federation.jobs import JobState, PodWait, Verdict
 from fedjob_protocol._runtime.process import utc_now
+
+_AWAITED: Final = {
+    PodWait.QUEUE: "the site's queue or quota",
+    PodWait.GPU: "a free GPU",
+    PodWait.NODE: "a node",
+    PodWait.IMAGE: "its image",
+    PodWait.START: "its start",
+}
 
 
 class Review:
@@ -96,6 +108,11 @@ class Review:
             entries.append(entry)
         return entries, problems
 
+    def standing_approvals(self) -> tuple[list[dict[str, Any]], list[str]]:
+        """Return an entry for each standing approval, and the errors of those that cannot be read."""
+        approvals, problems = StandingStore(self._folder).all()
+        return [*map(standing_review.entry_of, approvals)], problems
+
     def entry(self, record: JobRecord) -> dict[str, Any]:
         """Return the state of one job, as in `jobs`."""
         return self._entry(record, self._folder.policy())
@@ -111,7 +128,13 @@ class Review:
         return typed
 
     def show(self, job: str) -> list[str]:
-        """Return the `screen` of a job or a project for a terminal."""
+        """Return the `screen` of a job or a project for a terminal, or describe a standing approval."""
+        if job.startswith(PREFIX):
+            standing = standing_review.find(self._folder, job.removeprefix(PREFIX))
+            facts = [f"  {fact}" for fact in standing_review.facts_of(standing)]
+            sections = section("What it means", MEANING) + described(standing.analysis, self._folder.policy(), None)
+            revoking = f"To revoke it: {self._folder.command(f'reject {job}')}"
+            return [f"The standing approval {job}", *facts, *section_lines(sections), "", revoking]
         return self.screen(job).lines()
 
     def project_screen(self, name: str) -> Screen:
@@ -145,6 +168,9 @@ class Review:
         if current.verdict is Verdict.REFUSED:
             refusal = refusal or current.message
         sections += self._differences(record, prospect)
+        if current.verdict is Verdict.AWAITING_APPROVAL and current.mandate:
+            sections += standing_review.near_miss(self._store, record, current.mandate.analysis)
+        can_stand = standing_review.objection(self._folder, record, prospect, policy) is None
         sections += section("What has left this site so far", self._sent(record))
         summary = list(summary_lines(record, policy, prospect.mandate, refusal))
         summary += [f'Before you decide, read "{part.title}" below.' for part in sections if part.needs_attention]
@@ -157,7 +183,8 @@ class Review:
             can_approve=can_approve,
             can_reject=record.is_open and record.rejection is None,
             obstacle=obstacle,
-            next_steps=list(self._next_steps(record, current, can_approve=can_approve)),
+            next_steps=list(self._next_steps(record, current, can_approve=can_approve, can_stand=can_stand)),
+            can_stand=can_stand,
         )
 
     def approve(self, job: str, digest: str | None = None, researcher: str | None = None) -> list[str]:
@@ -177,9 +204,7 @@ class Review:
             self._check_seen(job.removeprefix("job/"), record, prospect.mandate, digest)
             sections = self._description(record, policy, prospect.mandate) + self._differences(record, prospect)
             columns = prospect.mandate.columns
-            code = prospect.mandate.analysis.code
-            usable = _usable_columns(prospect.mandate)
-            self._audit(record, Verdict.APPROVED, approved=notice.analysis, code=code, columns=usable)
+            self._audit(record, Verdict.APPROVED, **_approved_fields(prospect.mandate))
             approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
             with reporting_write_errors(prospect.mandate.folder):
@@ -190,16 +215,52 @@ class Review:
         lines = [*(f"  {line}" for line in self._continuation(record)), *section_lines(sections)]
         return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", outlook]
 
+    def approve_standing(self, job: str, limits: Limits, digest: str | None = None) -> list[str]:
+        """Approve a job and its repetitions, and describe it. The job may have ended, or have an approval already."""
+        if job.startswith(PREFIX):
+            uid = standing_review.find(self._folder, job.removeprefix(PREFIX)).job_uid
+            raise SettingsError(f"to renew a standing approval, name one of its jobs, such as {uid}")
+        if self.project_named(job):
+            raise SettingsError("a project has its own last day; leave out --until")
+        policy = self._folder.policy()
+        with self._changing(job) as record:
+            prospect = if_approved(self._store, record, policy, self._folder.trust())
+            objection = standing_review.objection(self._folder, record, prospect, policy)
+            if objection or (mandate := prospect.mandate) is None:
+                raise SettingsError(f"the job cannot get a standing approval: {objection}")
+            self._check_seen(job.removeprefix("job/"), record, mandate, digest)
+            sections = self._description(record, policy, mandate) + self._differences(record, prospect)
+            standing, approved = standing_review.grant(self._store, record, mandate, limits)
+            details = {"until": limits.until.isoformat(), "runsLeft": limits.runs}
+            self._audit(record, Verdict.APPROVED, details, standing=standing.id, **_approved_fields(mandate))
+            StandingStore(self._folder).write(standing)
+            self._store.write(_as_shown(approved, mandate))
+            if record.is_open:
+                with reporting_write_errors(mandate.folder):
+                    remove_refusal(mandate.folder)
+        sections += section("What a standing approval means", MEANING)
+        lines = [*(f"  {line}" for line in self._continuation(record)), *section_lines(sections)]
+        outcome = f"You have approved this analysis for {limits}: {record.notice.analysis}"
+        revoking = f"To revoke that: {self._folder.command(f'reject {PREFIX}{standing.id}')}"
+        return [_title(record), *lines, "", outcome, revoking]
+
     def reject(self, job: str, reason: str = "", researcher: str | None = None) -> list[str]:
         """Reject a job or a project, and withdraw all its approvals; or only bar a project's ``researcher``."""
         if researcher is not None:
             return self._projects.bar(job.removeprefix("project/"), researcher, reason)
+        if job.startswith(PREFIX):
+            with self._folder.locked("approvals"):
+                return standing_review.revoke(self._folder, job.removeprefix(PREFIX))
         if project := self.project_named(job):
             return self._projects.reject(project, reason)
         reason = checked_reason(reason)
         with self._changing(job) as record:
             self._store.write(record.model_copy(update={"approvals": (), "rejection": reason}))
+            analysis = self._analysis(record)
+            standing = StandingStore(self._folder).matching(analysis, record.notice.uid) if analysis else None
             try:  # afterwards: an audit log that cannot be written must not keep a job running
+                # With its standing approval, the same job would run under a new name.
+                revoked = standing_review.revoke(self._folder, standing.id) if standing else []
                 self._audit(record, Verdict.REJECTED, refused=reason or None)
             except SettingsError as error:
                 raise SettingsError(f"the job is rejected, but {error}") from error
@@ -210,7 +271,7 @@ class Review:
         has_started = record.start is not None
         if has_started:
             lines.append("Its work here stops. What it has sent cannot be taken back.")
-        return lines
+        return lines + revoked
 
     @contextmanager
     def _changing(self, job: str) -> Iterator[JobRecord]:
@@ -247,9 +308,9 @@ class Review:
         is_approved = any(approval.analysis == shown.analysis for approval in record.approvals)
         return record.rejection is None and not is_approved
 
-    def _audit(self, record: JobRecord, verdict: Verdict, **fields: Any) -> None:
+    def _audit(self, record: JobRecord, verdict: Verdict, details: dict[str, Any] | None = None, **fields: Any) -> None:
         notice = record.notice
-        decided = {"digest": notice.analysis, "verdict": verdict, "user": user_name()}
+        decided = {"digest": notice.analysis, "verdict": verdict, "user": user_name()} | (details or {})
         if notice.request and notice.request.exception:
             decided["exception"] = notice.request.exception
         fields |= {"project": record.project, "researcher": record.researcher}
@@ -280,7 +341,7 @@ class Review:
         ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
         folder_is_of_another_job = bool(record.clash)
         has_own_results = not folder_is_of_another_job and has_results(notice, results)
-        return {
+        entry: dict[str, Any] = {
             "uid": notice.uid,
             "name": notice.name,
             "state": notice.state,
@@ -289,6 +350,13 @@ class Review:
             "analysis": notice.analysis,
             "results": str(results) if has_own_results else None,
         }
+        if assessment.coverage.awaits_model:
+            entry["awaitsModel"] = True
+        may_have_pod = assessment.verdict is Verdict.APPROVED and notice.state is JobState.ACTIVE
+        if may_have_pod and (wait := read_wait(self._folder.job_folder(notice.uid))):
+            entry["waitsFor"] = wait.cause
+            entry["message"] = f"its training pod waits for {_AWAITED[wait.cause]}: {wait.detail}".removesuffix(": ")
+        return entry
 
     def _refusal(self, record: JobRecord) -> str | None:
         """Return why a project's rules have refused a job, as this site has found it itself."""
@@ -332,6 +400,8 @@ class Review:
             yield f"Note: {entry['message']}"
         if approval:
             rule = "the project" if record.project else "the policy"
+            if approval.standing:
+                rule = PREFIX + approval.standing
             approver = "a person" if approval.by_person else rule
             yield f"Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
         if entry["results"]:
@@ -417,7 +487,9 @@ class Review:
             lines.append(f"offered columns: {before} -> {after} (the job gets new ones only with a new approval)")
         return section("What differs from the approved analysis", lines, needs_attention=True)
 
-    def _next_steps(self, record: JobRecord, current: Assessment, *, can_approve: bool) -> Iterator[str]:
+    def _next_steps(
+        self, record: JobRecord, current: Assessment, *, can_approve: bool, can_stand: bool
+    ) -> Iterator[str]:
         if not record.is_open:
             return
         uid = record.notice.uid
@@ -426,8 +498,17 @@ class Review:
             yield f"To try it again as it is: {self._folder.command(f'approve {uid}')}"
         elif can_approve:
             yield f"To approve it: {self._folder.command(f'approve {uid}')}"
+            if can_stand:
+                yield f"To approve its repetitions too: {self._folder.command(f'approve {uid} --until DATE')}"
         if record.rejection is None:
             yield f"To reject it:  {self._folder.command(f'reject {uid}')}"
+
+
+def _approved_fields(mandate: Mandate) -> dict[str, Any]:
+    """Return the fields of the audit log that say what a person has approved."""
+    analysis = mandate.analysis
+    runs = {"code": analysis.code, "image": analysis.image, "gpus": analysis.gpus}
+    return {"approved": analysis.digest, **runs, "columns": _usable_columns(mandate)}
 
 
 def _usable_columns(mandate: Mandate) -> tuple[str, ...] | None:

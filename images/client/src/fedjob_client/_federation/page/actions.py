@@ -4,6 +4,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from fedjob_client._federation.approval.review import Review
+from fedjob_client._federation.approval.standing import PREFIX
+from fedjob_client._federation.approval.standing_limits import read_limits
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.forgetting import forget
 from fedjob_client._federation.key_lists import accept_keys, keys_with_code, needs_plain_sums
@@ -14,6 +16,7 @@ from fedjob_client._federation.page.views import job_record
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.screen import Screen
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._runtime.process import utc_now
 
 
 def _confirm_keys(folder: AgentFolder, form: Fields) -> list[str]:
@@ -34,9 +37,21 @@ def _approve_job(folder: AgentFolder, form: Fields) -> list[str]:
     return _approve(folder, f"job/{form['id']}", job_screen(folder, job_record(folder, form["id"])), form)
 
 
+def _approve_standing(folder: AgentFolder, form: Fields) -> list[str]:
+    _require_tick(form)
+    limits = read_limits(form["until"], form["runs"], utc_now())
+    screen = job_screen(folder, job_record(folder, form["id"]))
+    _require_same_screen(screen, form)
+    Review(folder).approve_standing(f"job/{form['id']}", limits, screen.digest)
+    return [f"You have approved this analysis for {limits}.", "You can revoke that in the overview."]
+
+
+def _revoke_standing(folder: AgentFolder, form: Fields) -> list[str]:
+    return Review(folder).reject(PREFIX + form["approval"].removeprefix(PREFIX))
+
+
 def _approve(folder: AgentFolder, subject: str, screen: Screen, form: Fields) -> list[str]:
-    if screen_version(screen) != form["version"]:
-        raise SettingsError("This has changed since you opened the page, so nothing was approved. Read it again.")
+    _require_same_screen(screen, form)
     lines = Review(folder).approve(subject, screen.digest)
     _, _, outcome = "\n".join(lines).rpartition("\n\n")  # the paragraphs before it repeat the screen
     return outcome.replace(f": {screen.digest}", ".").splitlines()
@@ -71,6 +86,11 @@ def _forget(folder: AgentFolder, form: Fields) -> list[str]:
     return forget(folder, form["data"], patient)
 
 
+def _require_same_screen(screen: Screen, form: Fields) -> None:
+    if screen_version(screen) != form["version"]:
+        raise SettingsError("This has changed since you opened the page, so nothing was approved. Read it again.")
+
+
 def _require_tick(form: Fields) -> None:
     if not form["understood"]:
         raise SettingsError("Nothing was changed. Read what follows from this step, and tick its box.")
@@ -83,6 +103,8 @@ ACTIONS: Final[Mapping[tuple[str, str], Callable[[AgentFolder, Fields], list[str
     ("project", "bar"): _bar,
     ("project", "readmit"): _readmit,
     ("job", "approve"): _approve_job,
+    ("job", "stand"): _approve_standing,
+    ("overview", "revoke"): _revoke_standing,
     ("job", "reject"): _reject_job,
     ("patient", "forget"): _forget,
     ("notifications", "test"): lambda folder, _: send_test(folder),

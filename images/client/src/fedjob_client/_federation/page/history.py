@@ -91,7 +91,7 @@ def events(entries: Iterable[Entry]) -> list[LoggedEvent]:
     """Return one event for each job, and one for each other line and each decision of a person; oldest first."""
     found: dict[object, LoggedEvent] = {}
     for number, entry in enumerate(entries):
-        if entry.job_uid is None or _is_by_person(entry):
+        if entry.job_uid is None or entry.standing or _is_by_person(entry):
             found[number] = _single(entry)
             continue
         # A job stands at its last message. At its first, its sums would seem to have left before its approval.
@@ -135,6 +135,8 @@ def _sentence(entry: Entry) -> str:
         return f"A person {_decision(entry)} (account {details['user']})"
     if entry.task == "decision" and "waitsFor" in details:
         return f"Told the hub what the training pod waits for: {details['waitsFor']}"
+    if entry.standing:
+        return f"Let it start under the standing approval {entry.standing}; runs left: {details.get('runsLeft')}"
     if entry.task == "decision":
         verdict = str(details.get("verdict"))
         answer = "the results have arrived" if details.get("hasResults") else _ANSWERS.get(verdict, verdict)
@@ -151,6 +153,11 @@ def _sentence(entry: Entry) -> str:
 def _decision(entry: Entry) -> str:
     details = entry.analysis or {}
     is_approval = details.get("verdict") == Verdict.APPROVED
+    if entry.standing and is_approval:
+        limits = f"last day: {details.get('until')}; runs: {details.get('runsLeft')}"
+        return f"gave the standing approval {entry.standing} for such jobs; {limits}"
+    if entry.standing:
+        return f"revoked the standing approval {entry.standing}"
     if entry.researcher and not entry.job_uid:
         return "lifted the bar on the researcher" if is_approval else "barred the researcher"
     if not is_approval:

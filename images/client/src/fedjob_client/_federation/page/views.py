@@ -6,6 +6,7 @@ from typing import Any, Final, TypeAlias
 
 from fedjob_client._federation.approval.records import JobRecord, JobStore
 from fedjob_client._federation.approval.review import Review
+from fedjob_client._federation.approval.standing_limits import DEFAULT_RUNS, MAX_RUNS, MEANING
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.key_lists import key_warnings, needs_plain_sums, newest_keys
 from fedjob_client._federation.page.forms import Fields
@@ -54,11 +55,13 @@ def _overview(folder: AgentFolder, _query: Fields) -> Values:
     review = Review(folder)
     projects, project_problems = review.projects()
     jobs, job_problems = review.jobs()
+    standing, standing_problems = review.standing_approvals()
     return {
         "pending": pending_decisions(folder, projects, jobs),
         "projects": projects,
         "jobs": [job for job in jobs if not job.get("exception")],
-        "problems": project_problems + job_problems,
+        "standing": standing,
+        "problems": project_problems + standing_problems + job_problems,
     }
 
 
@@ -89,6 +92,7 @@ def _job(folder: AgentFolder, query: Fields) -> Values:
         screen = job_screen(folder, record)
     except SettingsError as error:  # the job can still be rejected
         return values | {"screen": None, "problems": [str(error)]}
+    values["standing"] = {"meaning": MEANING, "runs": DEFAULT_RUNS, "max_runs": MAX_RUNS}
     return values | {"screen": screen, "version": screen_version(screen), "job": Review(folder).entry(record)}
 
 
