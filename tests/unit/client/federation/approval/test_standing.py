@@ -62,10 +62,9 @@ def test_a_job_under_another_name_needs_no_person(site):
 
 
 def test_every_other_field_needs_a_person(site):
-    first = stand(site, a_job(privacy=SECURE, baseline={}))
-    identity = {"config.job_name", "config.baseline.has_origin"}
+    first = stand(site)
     for path, changed in variations(first):
-        assert (site.announce(changed, uid=first.config.job_uid) == "Approved") == (path in identity), path
+        assert (site.announce(changed, uid=first.config.job_uid) == "Approved") == (path == "config.job_name"), path
 
 
 def test_a_job_that_continues_another_one_needs_a_person(site):
@@ -122,10 +121,18 @@ def test_a_job_that_is_reopened_or_renamed_uses_another_run(site, trick):
 
 
 def test_another_analysis_under_one_id_uses_another_run(site):
-    job = stand(site, a_job(baseline={}), runs=1)
+    stand(site, a_job(init_from=DIGEST))
+    job = stand(site, runs=1)
     site.announce(job, **STARTING)
-    same_name = {"job_uid": job.config.job_uid, "job_name": job.config.job_name}
-    assert site.announce(a_job(**same_name, baseline={"hasOrigin": True}), **STARTING) == USED_UP
+    assert site.announce(job.model_copy(update={"init_from": DIGEST}), **STARTING) == USED_UP
+
+
+async def test_a_warm_start_is_covered_also_with_a_local_baseline(site):
+    site.edit(report={"localBaseline": True})
+    first = stand(site, a_job(baseline={}))
+    site.announce(first, **STARTING)
+    await complete(site, first, b"first")
+    assert site.announce(a_job(baseline={"hasOrigin": True}, init_from=digest_of(b"first"))) == "Approved"
 
 
 def test_no_job_starts_whose_run_cannot_be_logged(site):
@@ -289,6 +296,6 @@ def test_the_site_sees_what_the_pod_of_an_active_job_waits_for(site, typed):  # 
     site.approve()
     store_wait(site.mandate.folder, MemberWait(cause="Gpu", detail="0/2 nodes are available"))
     for text in (typed("jobs"), typed("show", "risk")):
-        assert "its training pod waits for a free GPU: 0/2 nodes are available" in text
+        assert "its training pod waits for a GPU: 0/2 nodes are available" in text
     site.announce(an_analysis(), state="Paused")
     assert "waits" not in typed("jobs")

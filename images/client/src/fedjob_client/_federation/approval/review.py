@@ -14,7 +14,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final
+from typing import Any
 
 from fedjob_client._federation.approval import standing_review
 from fedjob_client._federation.approval.assessment import Assessment, assess, if_approved
@@ -52,16 +52,8 @@ from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsE
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import JobState, PodWait, Verdict
+from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._runtime.process import utc_now
-
-_AWAITED: Final = {
-    PodWait.QUEUE: "the site's queue or quota",
-    PodWait.GPU: "a free GPU",
-    PodWait.NODE: "a node",
-    PodWait.IMAGE: "its image",
-    PodWait.START: "its start",
-}
 
 
 class Review:
@@ -346,7 +338,7 @@ class Review:
             "name": notice.name,
             "state": notice.state,
             "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
-            "message": assessment.message or self._refusal(record) or _pod_wait(assessment) or notice.message,
+            "message": assessment.message or self._refusal(record) or notice.message,
             "analysis": notice.analysis,
             "results": str(results) if has_own_results else None,
         }
@@ -355,7 +347,7 @@ class Review:
         may_have_pod = assessment.verdict is Verdict.APPROVED and notice.state is JobState.ACTIVE
         if may_have_pod and (wait := read_wait(self._folder.job_folder(notice.uid))):
             entry["waitsFor"] = wait.cause
-            entry["message"] = f"its training pod waits for {_AWAITED[wait.cause]}: {wait.detail}".removesuffix(": ")
+            entry["message"] = wait.in_words()
         return entry
 
     def _refusal(self, record: JobRecord) -> str | None:
@@ -516,11 +508,6 @@ def _usable_columns(mandate: Mandate) -> tuple[str, ...] | None:
     if mandate.columns is None or runs_foreign_code(mandate.analysis):
         return mandate.columns
     return tuple(filter(column_filter(mandate.config), mandate.columns))
-
-
-def _pod_wait(assessment: Assessment) -> str | None:
-    wait = read_wait(assessment.mandate.folder) if assessment.mandate else None
-    return wait.in_words() if wait else None
 
 
 def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
