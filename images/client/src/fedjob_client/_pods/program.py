@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 from typing import Final, NoReturn
 
-from fedjob_client._pods.link import OWN_VARIABLE, TRAINER_PORT, LinkError, accept
+from fedjob_client._pods.link import OWN_VARIABLE, PROGRAM, TRAINER_PORT, LinkError, accept
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, log_to_stderr
@@ -15,7 +15,7 @@ from fedjob_protocol._runtime.user import user_variables
 WAIT_SECONDS: Final = 120.0
 """The time for the member to connect. A pod that it has forgotten must not hold its GPU."""
 
-_log = logging.getLogger("fedjob_client.pod")
+_log = logging.getLogger(PROGRAM)
 
 
 def main() -> NoReturn:

@@ -91,4 +91,4 @@ class _MemberLoader(JobLoader):
     def _new_trainer(
         self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
     ) -> Trainer:
-        return self._factory(context)
+        return StandIn(self._pod, context)
