@@ -11,6 +11,7 @@ import pytest
 from fedjob_aggregator._federation import folder, site_service
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Decision
+from fedjob_protocol._federation.obstacles import awaited_at, obstacle_of
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._user_code.archive import digest_of
 from tests.unit.aggregator.federation.harness import analysis, answering, refused
@@ -257,3 +258,22 @@ async def test_nobody_waits_for_a_late_site_to_confirm_an_outdated_list(hub):
 async def test_a_late_site_without_an_offer_is_not_merely_unanswered(hub):
     await (await hub.invite("north")).join()
     assert "has not published its offer" in (await hub.announce(analysis("north"))).sites[0].message
+
+
+async def test_the_coordinator_learns_what_a_pod_waits_for_while_its_site_is_there(hub):
+    north, south = await hub.sites("north", "south")
+    await hub.announce(BOTH)
+    await north.decide()
+    await south.decide()
+    before = await hub.announce(BOTH)
+    notice = await north.job()
+    assert await north.decide(waits_for="Gpu") == notice
+    await south.decide(waits_for="Unheard")
+    view = await hub.announce(BOTH, seen=before.tag)
+    assert view.is_admitted
+    assert [obstacle_of(site) for site in view.sites] == ["its training pod waits for a GPU", "its training pod waits"]
+    await south.decide()
+    assert [awaited_at(site) for site in (await hub.announce(BOTH)).sites] == ["Gpu", None]
+    await hub.restart()
+    hub.advance(seconds=100)
+    assert [site.waits_for for site in (await hub.announce(BOTH)).sites] == [None, None]

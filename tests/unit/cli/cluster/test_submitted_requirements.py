@@ -67,6 +67,24 @@ def test_a_file_that_the_pods_would_refuse_is_refused_here(cluster, tmp_path):
         create_job(cluster, check_document(_job(NEEDS)), Code(tmp_path), SubmitOptions(code=False))
 
 
+def test_an_image_goes_to_the_sites_of_a_job_without_pods_and_needs_a_digest(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("fedjob._cluster.submission._check_federation", lambda *_: None)
+    write_files(tmp_path, {"client.py": "import glimmer"})
+    sites = {"name": "sites", "trainer": "client:Net", "external": {"federation": "heart"}, "gpus": 1}
+
+    def images(image):
+        job = check_document(manifest("j", rounds=1, model={"name": "net"}, clientGroups=[sites]))
+        spec = create_job(cluster, job, Code(tmp_path, goes_to_sites=True), SubmitOptions(dry_run=True, image=image))[
+            "spec"
+        ]
+        return [group.get("image") for group in spec["clientGroups"]], spec["code"]["groups"]
+
+    pinned = f"unet@sha256:{'a' * 64}"
+    assert images(pinned) == ([pinned], ["sites"])
+    with pytest.raises(ManifestError, match="must be NAME@sha256:DIGEST"):
+        images("unet:1")
+
+
 def _job(code):
     group = {"name": "a", "replicas": 1, "trainer": "client:Net"}
     return manifest("j", rounds=1, model={"name": "net"}, clientGroups=[group], code=code)

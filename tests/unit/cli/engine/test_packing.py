@@ -221,6 +221,8 @@ def test_more_gpus_than_the_machine_has_are_refused_if_they_are_required(tmp_pat
         assert packed(a_job().clients(1, **fields).build(), None, str(tmp_path)).spec.client_groups[0].gpus
     with pytest.raises(ManifestError, match="gpus: 3, but this machine has 2 of one type"):
         packed(a_job().clients(1, gpus=3, device="GPU").build(), None, str(tmp_path))
+    sites = {"name": "sites", "external": {"federation": "heart", "members": ["a"]}, "gpus": 3, "device": "GPU"}
+    assert packed(a_job().having(clientGroups=[sites]).build(), None, str(tmp_path)).spec.client_groups[0].gpus
 
 
 @pytest.mark.parametrize("trains_alone", [False, True])

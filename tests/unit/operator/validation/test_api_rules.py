@@ -31,9 +31,15 @@ def test_clients_of_external_groups_count():
 
 
 def test_an_external_group_has_no_pod_settings():
-    pods = {"replicas": 1, "maxReplicas": 2, "image": "x", "gpus": 1, "volumeClaimTemplates": [{}], "template": {}}
-    found = lines(clientGroups=[{"name": "a", "external": {}, **pods}])
-    assert found == [f"spec.clientGroups[0].{name}: is not allowed for external groups" for name in pods]
+    pods = {"replicas": 1, "maxReplicas": 2, "volumeClaimTemplates": [{}], "template": {}}
+    at_sites = {"image": "x", "gpus": 1}
+    found = lines(clientGroups=[{"name": "a", "external": {}, **pods, **at_sites}])
+    refusal = "is not allowed for external groups"
+    exception = "except those of a federation without a project"
+    assert found == [
+        *(f"spec.clientGroups[0].{name}: {refusal}" for name in pods),
+        *(f"spec.clientGroups[0].{name}: {refusal}, {exception}" for name in at_sites),
+    ]
 
 
 def test_a_checkpoint_by_round_may_be_round_zero():
