@@ -270,7 +270,7 @@ release-sign: ## Sign every image that release-images pushed (needs cosign)
 	  test -n "$$digest" || { echo "$$file has no digest: run make release-images"; exit 1; }; \
 	  cosign sign --yes "$(REGISTRY)/$$image@$$digest" || exit 1; done
 
-release-chart: ## Package and render the chart with the digests of the images that release-images pushed (needs helm)
+release-chart: ## Package the charts and render the operator's, with the digests of the images that release-images pushed (needs helm)
 	rm -rf build/fedjob
 	cp -R charts/fedjob build/fedjob
 	sed -e "s|^registry: .*|registry: $(REGISTRY)|" \
@@ -280,6 +280,14 @@ release-chart: ## Package and render the chart with the digests of the images th
 	  charts/fedjob/values.yaml > build/fedjob/values.yaml
 	@test "$$(grep -cE 'digest: sha256:[0-9a-f]{64}' build/fedjob/values.yaml)" = 3 || { echo "build/*.json lack a digest"; exit 1; }
 	helm package build/fedjob --destination build
+	rm -rf build/fedjob-site
+	cp -R charts/fedjob-site build/fedjob-site
+	sed -e "s|^registry: .*|registry: $(REGISTRY)|" \
+	  -e "/repository: client,/s|digest: \"\"|digest: $(call DIGEST,client)|" \
+	  -e "/repository: client-torch,/s|digest: \"\"|digest: $(call DIGEST,client-torch)|" \
+	  charts/fedjob-site/values.yaml > build/fedjob-site/values.yaml
+	@test "$$(grep -cE 'digest: sha256:[0-9a-f]{64}' build/fedjob-site/values.yaml)" = 2 || { echo "build/*.json lack a digest"; exit 1; }
+	helm package build/fedjob-site --destination build
 	$(call RENDER,build/fedjob) > build/install.yaml
 
 release-packages: $(VENV)/.dev ## Build the Python distributions into build/packages

@@ -104,11 +104,13 @@ jobs:
           BUILDX_BUILDER: release # the default one cannot attach an SBOM
       - name: Sign the images
         run: make release-sign
-      - name: Push and sign the chart
+      - name: Push and sign the charts
         run: |
           make release-chart
-          helm push build/fedjob-*.tgz "oci://$REGISTRY/charts" 2>&1 | tee build/pushed
-          cosign sign --yes "$REGISTRY/charts/fedjob@$(sed -n 's/^Digest: //p' build/pushed)"
+          for chart in fedjob fedjob-site; do
+            helm push "build/$chart-$(cat VERSION).tgz" "oci://$REGISTRY/charts" 2>&1 | tee build/pushed
+            cosign sign --yes "$REGISTRY/charts/$chart@$(sed -n 's/^Digest: //p' build/pushed)"
+          done
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: manifests

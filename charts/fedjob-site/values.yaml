@@ -10,8 +10,8 @@ invitationSecret: ""
 #   scans: {mountPath: /scans, subPath: export, onlyFor: [scans]}     # only jobs on the data set `scans` get this one
 claims: {}
 
-# The first draft of the site's policy, which then belongs to the steward of the data. At later starts, these four values
-# have to agree with the policy, or be empty.
+# The first draft of the site's policy, which then belongs to the steward of the data. Change it with `fedjob-client set`.
+# The agent starts only while these four values agree with the policy, or are empty.
 # Data sets by name, such as `patients: /data/patients.csv`.
 data: {}
 # Folders of pretrained models by name, such as `timm/resnet18.a1_in1k: /bases/resnet18`.

@@ -16,6 +16,7 @@ from tests.support.repository import ROOT
 Document = dict[str, Any]
 
 CHART = ROOT / "charts/fedjob"
+SITE_CHART = ROOT / "charts/fedjob-site"
 RELEASE, NAMESPACE = "fedjob", "fedjob-system"
 KUBE_VERSION = "1.35.0"
 """Kubernetes version for offline rendering. A helm built from source defaults to an old one."""

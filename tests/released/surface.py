@@ -266,6 +266,10 @@ def surface(root):
     schema = json.loads((root / "charts/fedjob/values.schema.json").read_bytes())
     yield from fields(schema, "chart schema", schema, is_input=False)
     yield from keys(yaml.safe_load((root / "charts/fedjob/values.yaml").read_bytes()), "chart values")
+    if (site := root / "charts/fedjob-site").exists():
+        schema = json.loads((site / "values.schema.json").read_bytes())
+        yield from fields(schema, "site chart schema", schema, is_input=False)
+        yield from keys(yaml.safe_load((site / "values.yaml").read_bytes()), "site chart values")
 
 
 if __name__ == "__main__":

@@ -135,14 +135,31 @@ securityContext:
 {{- $arguments = append $arguments "/invitation/invitation" -}}
 {{- end -}}
 {{- $arguments = concat $arguments (list "--yes" "--site" (ternary "/state/site/site.yaml" "/etc/fedjob/site.yaml" (empty $values.policy))) -}}
+{{- $draft := list -}}
 {{- range $name, $path := $values.data -}}
-{{- $arguments = concat $arguments (list "--data" (printf "%s=%s" $name $path)) -}}
+{{- $draft = append $draft (printf "--data=%s=%s" $name $path) -}}
 {{- end -}}
 {{- range $name, $folder := $values.bases -}}
-{{- $arguments = concat $arguments (list "--base" (printf "%s=%s" $name $folder)) -}}
+{{- $draft = append $draft (printf "--base=%s=%s" $name $folder) -}}
 {{- end -}}
 {{- with $values.code -}}
-{{- $arguments = concat $arguments (list "--code" .) -}}
+{{- $draft = append $draft (printf "--code=%s" .) -}}
 {{- end -}}
-{{- toJson (concat $arguments (default list $values.joinArgs)) -}}
+{{- include "site.checkDraft" (list $draft .) -}}
+{{- toJson (concat $arguments $draft (default list $values.joinArgs)) -}}
+{{- end -}}
+
+{{/* Refuse new options for a draft that exists already, since they would only stop the agent: (list OPTIONS $). */}}
+{{- define "site.checkDraft" -}}
+{{- $namespace := (last .).Release.Namespace -}}
+{{- $agent := lookup "apps/v1" "Deployment" $namespace "agent" -}}
+{{- if dig "status" "availableReplicas" 0 $agent -}}
+{{- $old := default list (first $agent.spec.template.spec.containers).args -}}
+{{- range first . -}}
+{{- if and (has "/state/site/site.yaml" $old) (not (has . $old)) -}}
+{{- $command := printf "kubectl --namespace %s exec deployment/agent -- fedjob-client set KEY=VALUE" $namespace -}}
+{{- fail (printf "the site has its policy already, so %s cannot change it; leave that value out, and run `%s`, or `offer` for a data set" . $command) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}

@@ -23,6 +23,7 @@ PREFIXES = {
     "customresourcedefinitions": "/apis/apiextensions.k8s.io/v1",
     "networkpolicies": "/apis/networking.k8s.io/v1",
     "deployments": "/apis/apps/v1",
+    "jobs": "/apis/batch/v1",
     "poddisruptionbudgets": "/apis/policy/v1",
     "leases": "/apis/coordination.k8s.io/v1",
     "roles": "/apis/rbac.authorization.k8s.io/v1",

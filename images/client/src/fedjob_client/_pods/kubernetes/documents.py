@@ -26,7 +26,8 @@ TTL_SECONDS: Final = 300
 GRACE_SECONDS: Final = 2
 SHARED_GIB_PER_GPU: Final = 16
 SCRATCH_SIZE: Final = "200Gi"
-_SCRATCH: Final = {"tmp": "/tmp", "home": "/home/fedjob", "shm": "/dev/shm", "state": "/state"}  # noqa: S108 - volumes
+SCRATCH_PATHS: Final = {"tmp": "/tmp", "home": "/home/fedjob", "shm": "/dev/shm", "state": "/state"}  # noqa: S108
+"""The writable volumes of a pod."""
 _NO_GPUS: Final = {"NVIDIA_VISIBLE_DEVICES": "void"}
 """If NVIDIA's runtime is a node's default, a container without this sees all GPUs of the node."""
 _NO_MESH_LABELS: Final = {"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"}
@@ -112,7 +113,7 @@ def _pod_spec(secret: str, order: PodOrder, settings: PodSettings) -> Document:
     given = settings.template.get("spec", {})
     (container,) = given.get("containers") or [{}]
     volumes = {volume["name"]: volume for volume in [*_scratch_volumes(order.gpus), *volumes_for(order, settings)]}
-    mounts = [{"name": name, "mountPath": path} for name, path in _SCRATCH.items()]
+    mounts = [{"name": name, "mountPath": path} for name, path in SCRATCH_PATHS.items()]
     for mount in container.get("volumeMounts", ()):
         if volume := volumes.get(mount["name"]):
             is_shared = "emptyDir" not in volume  # no job may change the data, or leave something for another
@@ -135,14 +136,14 @@ def _pod_spec(secret: str, order: PodOrder, settings: PodSettings) -> Document:
 def _scratch_volumes(gpus: int) -> list[Document]:
     on_disk = {"sizeLimit": SCRATCH_SIZE}
     in_memory = {"medium": "Memory", "sizeLimit": f"{SHARED_GIB_PER_GPU * gpus or 1}Gi"}
-    return [{"name": name, "emptyDir": in_memory if name == "shm" else on_disk} for name in _SCRATCH]
+    return [{"name": name, "emptyDir": in_memory if name == "shm" else on_disk} for name in SCRATCH_PATHS]
 
 
 def _trainer(given: Document, secret: str, order: PodOrder, settings: PodSettings) -> Document:
     variables = {
-        "FEDJOB_STATE_DIR": _SCRATCH["state"],
-        "HOME": _SCRATCH["home"],
-        "NUMBA_CACHE_DIR": f"{_SCRATCH['tmp']}/numba",
+        "FEDJOB_STATE_DIR": SCRATCH_PATHS["state"],
+        "HOME": SCRATCH_PATHS["home"],
+        "NUMBA_CACHE_DIR": f"{SCRATCH_PATHS['tmp']}/numba",
         **({} if settings.waives_isolation else {"HF_HUB_OFFLINE": "1"}),  # or each download waits for its timeout
         **FIXED_HASH_SEED,
         **(gpus_variable(order.gpus) if order.gpus else _NO_GPUS),
@@ -161,7 +162,7 @@ def _probe(trainer: Document, secret: str, settings: PodSettings) -> Document:
     image = settings.agent_image or settings.image
     return _container(PROBE, image, f"{__package__}.probe", secret, _NO_GPUS) | {
         "resources": trainer.get("resources", {}),  # a quota may demand some, and these add nothing to the pod's
-        "volumeMounts": [{"name": "tmp", "mountPath": _SCRATCH["tmp"]}],
+        "volumeMounts": [{"name": "tmp", "mountPath": SCRATCH_PATHS["tmp"]}],
     }
 
 

@@ -1,5 +1,6 @@
 """Read from a Job, its pod and their events what the pod waits for, and why it has ended."""
 
+import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -11,16 +12,9 @@ from fedjob_protocol._federation.jobs import PodWait
 
 MAX_DETAIL: Final = 500
 _USUAL_REASONS: Final = (None, "ContainerCreating", "PodInitializing")
-_IMAGE_REASONS: Final = (
-    *("ErrImagePull", "ErrImageNeverPull", "ImagePullBackOff", "ImageInspectError", "InvalidImageName"),
-    *("RegistryUnavailable", "SignatureValidationFailed"),
-)
-_CAUSE_BY_EVENT: Final = {
-    "Pulling": PodWait.IMAGE,
-    "FailedMount": PodWait.NODE,
-    "FailedAttachVolume": PodWait.NODE,
-    "FailedCreatePodSandBox": PodWait.NODE,
-}
+_OF_IMAGE: Final = re.compile(r"Image|Registry|Signature|[Pp]ull(ing)? image")
+"""Matches the kubelet's reasons and events about an image that it does not have yet."""
+_NODE_EVENTS: Final = ("FailedAttachVolume", "FailedCreatePodSandBox", "FailedMount")
 
 
 def waiting(cause: PodWait, detail: str) -> MemberWait:
@@ -51,9 +45,12 @@ def wait_of(job: Document, pod: Document | None, events: Sequence[Document]) -> 
     for name in (PROBE, TRAINER):
         state = state_of(pod, name).get("waiting", {})
         if state.get("reason") not in _USUAL_REASONS:
-            cause = PodWait.IMAGE if state["reason"] in _IMAGE_REASONS else PodWait.START
+            cause = PodWait.IMAGE if _OF_IMAGE.search(state["reason"]) else PodWait.START
             return waiting(cause, state.get("message") or state["reason"])
-    return waiting(_CAUSE_BY_EVENT[reason], message) if reason in _CAUSE_BY_EVENT else None
+    if reason in _NODE_EVENTS:
+        return waiting(PodWait.NODE, message)
+    is_pulling = reason != "Pulled" and _OF_IMAGE.search(message)  # the status shows a failed pull only later
+    return waiting(PodWait.IMAGE, message) if is_pulling else None
 
 
 def rejection_of(events: Sequence[Document]) -> str | None:

@@ -7,6 +7,7 @@ needs no credentials.
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from fedjob_client._pods.kubernetes.documents import SCRATCH_PATHS
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_client.errors import SettingsError
 
@@ -42,13 +43,18 @@ def _problems(settings: PodSettings) -> Iterator[str]:
         yield f"the annotation {name} would give the pod another network"
     for volume in spec.get("volumes", ()):
         yield from _unlisted(f"the volume {volume['name']} of the type ", volume, _VOLUME_FIELDS)
+        if volume["name"] in SCRATCH_PATHS and "emptyDir" not in volume:
+            yield f"the volume {volume['name']} has to be an emptyDir, or one job could read what another has left"
         claim = volume.get("persistentVolumeClaim")
         if claim and claim["claimName"] == settings.state_claim:
             yield f"the claim {settings.state_claim} has the agent's keys, so it must not be mounted"
     if len(spec.get("containers", ())) > 1:
         yield "only one container is allowed"
+    known = {*SCRATCH_PATHS, *(volume["name"] for volume in spec.get("volumes", ()))}
     for container in spec.get("containers", ()):
         yield from _container_problems(container)
+        for name in {mount["name"] for mount in container.get("volumeMounts", ())} - known:
+            yield f"the mount {name} has no volume"
 
 
 def _container_problems(container: Mapping[str, Any]) -> Iterator[str]:
