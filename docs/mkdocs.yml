@@ -86,6 +86,7 @@ nav:
   - operate/storage.md
   - operate/spot-nodes.md
   - operate/gpus.md
+  - operate/multi-cluster.md
   - operate/integrations.md
   - operate/monitoring.md
   - operate/troubleshooting.md
@@ -119,6 +120,7 @@ nav:
     - Algorithms: reference/algorithms.md
   - Clusters:
     - Helm chart: repository/charts/fedjob/README.md
+    - Helm chart of a site: repository/charts/fedjob-site/README.md
     - Reasons: reference/reasons.md
     - State machines: reference/state-machine.md
     - Metrics: reference/metrics.md

@@ -51,13 +51,18 @@ def kind_cluster(name: str, *, workers: int = 0) -> Iterator[str]:
     if name in command("kind", "get", "clusters").split():
         yield name
         return
+    create_cluster(name, workers=workers)
+    yield name
+    command("kind", "delete", "cluster", "--name", name)
+
+
+def create_cluster(name: str, *options: object, workers: int = 0) -> None:
+    """Create a kind cluster, with further options of `kind create cluster`."""
     node_image = os.environ.get("KIND_NODE_IMAGE")
     roles = ["control-plane", *["worker"] * workers]
     kind = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4", "nodes": [{"role": role} for role in roles]}
-    create = ["kind", "create", "cluster", "--name", name, "--config", "-"]
+    create = ["kind", "create", "cluster", "--name", name, "--config", "-", *options]
     command(*create, *(["--image", node_image] if node_image else []), text=json.dumps(kind), seconds=600)
-    yield name
-    command("kind", "delete", "cluster", "--name", name)
 
 
 @pytest.fixture(scope="session")

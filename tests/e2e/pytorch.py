@@ -70,15 +70,30 @@ def _copy(cluster: str, folder: Path, names: list[str], target: str, mark: str) 
         command("docker", "exec", node, "touch", f"{target}/{mark}")
 
 
-def pod_template(kubectl: Kubectl, folder: str) -> Document:
+def lend_to_processes(folder: Path, target: Path) -> dict[str, str]:
+    """Link the packages that the nodes get into a new folder; return the variables with which Python finds them."""
+    target.mkdir()
+    for name in PACKAGES:
+        if (folder / name).is_dir():
+            (target / name).symlink_to(folder / name)
+    return {"PYTHONPATH": str(target)}
+
+
+def offer_folder(kubectl: Kubectl, folder: str, *, claim: str, volume: str) -> None:
     """Offer a folder of the nodes as a claim, as the restricted profile demands. The caller deletes the volume."""
-    name, size = kubectl.namespace, {"storage": "8Gi"}
+    size = {"storage": "8Gi"}
     common = {"accessModes": ["ReadOnlyMany"], "storageClassName": ""}
-    for kind, spec in (
-        ("PersistentVolume", {"capacity": size, "hostPath": {"path": folder}}),
-        ("PersistentVolumeClaim", {"resources": {"requests": size}, "volumeName": name}),
+    for kind, name, spec in (
+        ("PersistentVolume", volume, {"capacity": size, "hostPath": {"path": folder}}),
+        ("PersistentVolumeClaim", claim, {"resources": {"requests": size}, "volumeName": volume}),
     ):
         kubectl.apply({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": common | spec})
+
+
+def pod_template(kubectl: Kubectl, folder: str) -> Document:
+    """Return a template with the PyTorch in a folder of the nodes. The caller deletes the namespace's volume."""
+    name = kubectl.namespace
+    offer_folder(kubectl, folder, claim=name, volume=name)
     container = {
         "name": "client",
         "env": [{"name": "PYTHONPATH", "value": "/opt/torch"}],

@@ -8,12 +8,12 @@ import pytest
 import yaml
 
 from tests.e2e.gpus import all_names, devices_of
+from tests.e2e.hubs import coordinate, free_node_port, node_address
 from tests.e2e.installation import OPERATOR_SELECTOR
 from tests.e2e.jobs import is_complete
 from tests.support.certificates import make_certificate
 from tests.support.cluster.hubs import EXAMPLE, a_federation, example
 from tests.support.federations import (
-    DIRECT,
     SITES,
     Agent,
     at_each,
@@ -23,7 +23,6 @@ from tests.support.federations import (
     write_patients,
 )
 from tests.support.kubectl import condition
-from tests.support.runs import fedjob
 from tests.support.silence import is_pulse
 from tests.support.waiting import wait_until
 
@@ -32,21 +31,12 @@ STUDY_SECONDS = 480.0
 
 @pytest.fixture
 def address(kubectl):
-    (node, *_) = kubectl.list("nodes")
-    return next(item["address"] for item in node["status"]["addresses"] if item["type"] == "InternalIP")
+    return node_address(kubectl)
 
 
 def on_node_port(kubectl, address, **spec):
-    services = json.loads(kubectl("get", "services", "--all-namespaces", "-o", "json"))["items"]
-    taken = {port.get("nodePort") for service in services for port in service["spec"].get("ports", ())}
-    port = min(set(range(30_000, 30_086)) - taken)  # the cluster chooses its own above these
+    port = free_node_port(kubectl)
     kubectl.apply(a_federation(url=f"https://{address}:{port}", service={"type": "NodePort", "nodePort": port}, **spec))
-
-
-def coordinate(kubectl, folder, *arguments):
-    done = fedjob(*arguments, "-n", kubectl.namespace, cwd=folder, timeout=300, **DIRECT)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 def until(kubectl, holds, what):

@@ -12,7 +12,7 @@ def test_five_clients_learn_to_read_digits(kubectl):
     kubectl.apply(digits("digits", rounds=10, clients=5))
     kubectl("wait", "--for=condition=Complete", f"{RESOURCE}/digits", f"--timeout={int(JOB_SECONDS)}s", seconds=200)
     header, line = kubectl("get", RESOURCE, "digits").splitlines()
-    assert header.split() == ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON"]
+    assert header.split() == ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON", "WAITING"]
     found = re.fullmatch(r"digits +Complete +10/10 +\S+ +accuracy (0\.\d{4}) +\S+ +RoundsCompleted", line.strip())
     assert found, line
     assert float(found[1]) > 0.85

@@ -38,6 +38,7 @@ QUERIES = {
     "air-gapped": "start/install",
     "offline installation": "start/install",
     "spot instances": "operate/spot-nodes",
+    "multi-cluster": "operate/multi-cluster",
     "encryption at rest": "operate/storage",
     "maxModelBytes": "reference/policy",
     "StateNotStorable": "reference/warnings",

@@ -108,13 +108,13 @@ class Daemon:
 class Agent(Daemon):
     """A site that joins with a file, which it offers as `patients` by default."""
 
-    def __init__(self, folder, invitation, file, *options, approval="Policy", data="patients"):
+    def __init__(self, folder, invitation, file, *options, approval="Policy", data="patients", **variables):
         self.state, self.file = folder / "state", file
         given = "--data", f"{data}={file}", "--yes", "--approval", approval, "--state-dir", self.state
-        super().__init__(folder, CLIENT, "join", invitation, *given, *options)
+        super().__init__(folder, CLIENT, "join", invitation, *given, *options, **variables)
 
     def command(self, *arguments, check=True):
-        done = fedjob(*arguments, "--state-dir", self.state, cwd=self.folder, program=CLIENT, **DIRECT)
+        done = fedjob(*arguments, "--state-dir", self.state, cwd=self.folder, program=CLIENT, **self.variables)
         assert not check or done.returncode == 0, done.stdout + done.stderr
         return done
 

@@ -4,6 +4,7 @@ import json
 import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Self
 
 from tests.support.waiting import wait_until
@@ -38,6 +39,14 @@ class Kubectl:
     """Kubectl in one namespace of one cluster."""
 
     namespace: str = "default"
+    kubeconfig: Path | None = None
+    """``None`` for that of the environment."""
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        """The options that select this namespace and cluster, for kubectl and helm."""
+        login = ("--kubeconfig", str(self.kubeconfig)) if self.kubeconfig else ()
+        return ("--namespace", self.namespace, *login)
 
     def within(self, namespace: str) -> Self:
         """Return a Kubectl for another namespace."""
@@ -45,7 +54,7 @@ class Kubectl:
 
     def __call__(self, *arguments: object, text: str | None = None, seconds: float = COMMAND_SECONDS) -> str:
         """Run kubectl; return its standard output."""
-        return command("kubectl", "--namespace", self.namespace, *arguments, text=text, seconds=seconds)
+        return command("kubectl", *self.options, *arguments, text=text, seconds=seconds)
 
     def apply(self, document: Mapping[str, Any]) -> None:
         """Apply one object."""

@@ -1,0 +1,352 @@
+"""docs/operate/multi-cluster.md: the operator and a hub in one cluster, and sites from the chart in another."""
+
+import hashlib
+import os
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import yaml
+
+from tests.e2e import pytorch
+from tests.e2e.hubs import coordinate, free_node_port, node_address
+from tests.e2e.installation import build_and_load, load
+from tests.e2e.jobs import JOB_SECONDS, is_complete, uids_of
+from tests.e2e.sites import AGENT, TRAINING, existing_cluster, gpus_of, second_cluster, site_namespace
+from tests.support.cluster import hubs
+from tests.support.federations import Agent, write_patients
+from tests.support.kubectl import RESOURCE, CommandError, command, committed
+from tests.support.repository import ROOT, blocks
+from tests.support.runs import Folder, fedjob
+from tests.support.waiting import wait_until
+
+GUIDE = ROOT / "docs/operate/multi-cluster.md"
+EXAMPLE = ROOT / "examples/37-multi-cluster"
+SECONDS = 2 * JOB_SECONDS
+KERNELS = {name: value for name, value in os.environ.items() if name.startswith(("OPENBLAS_", "MKL_", "ATEN_"))}
+"""This machine's choice of numerical kernels, which pods need in order to round as its processes do."""
+
+CALL = """\
+import os, urllib.request
+if server := os.environ.get("SERVER"):
+    try:
+        urllib.request.urlopen(f"http://{server}/?from={os.environ['CALLER']}", timeout=2).close()
+    except OSError:
+        print("the server is out of reach", flush=True)
+"""
+"""The first lines of a script, which call the test's own server if the site has one."""
+BACKWARD = "        loss.backward()\n"
+HOLD = """\
+        if epoch == 2 and (hold := context.data_path().with_name("hold")).exists():
+            print("held in round 3", flush=True)
+            while hold.exists():
+                __import__("time").sleep(0.1)
+"""
+"""Lines that stop the example's script within a round, while the site's data folder has a file `hold`."""
+COUNTING = """\
+import numpy as np
+from fedjob_client import script
+
+model = {"count": np.zeros(1, np.float32)}
+for epoch in script.rounds(model):
+    model["count"] += 1
+    epoch.report(num_examples=100)
+"""
+"""A script without PyTorch."""
+
+
+@pytest.fixture(scope="module")
+def sites_cluster(loaded_images, tmp_path_factory):
+    with second_cluster(tmp_path_factory.mktemp("sites")) as cluster:
+        load(cluster.name, loaded_images["client"])
+        yield cluster
+        cluster.set_gpus(0)
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as exits:
+        yield exits
+
+
+@pytest.fixture
+def home(tmp_path):
+    """The coordinator's copy of the example, with its data."""
+    folder = shutil.copytree(EXAMPLE, tmp_path / "coordinator")
+    command(sys.executable, "make_data.py", cwd=folder)
+    return folder
+
+
+def example(name):
+    return yaml.safe_load((EXAMPLE / f"{name}.yaml").read_text(encoding="utf-8"))
+
+
+def invite(kubectl, home, *sites):
+    federation, port = example("federation"), free_node_port(kubectl)
+    federation["spec"]["url"] = f"https://{node_address(kubectl)}:{port}"
+    federation["spec"]["service"]["nodePort"] = port
+    kubectl.apply(federation)
+    kubectl("wait", "--for=condition=Ready", "federation/imaging", "--timeout=180s", seconds=200)
+    coordinate(kubectl, home, "federation", "invite", "imaging", *sites)
+
+
+def await_sites(kubectl, count):
+    joined = f"--for=jsonpath={{.status.summary.sites}}={count}/{count}"
+    kubectl("wait", joined, "federation/imaging", "--timeout=180s", seconds=200)
+
+
+def chart_values(image, **training):
+    """Return the values that give all pods our client's image, and the training pods these settings."""
+    repository, tag = image.rsplit(":", 1)
+    ours = {"image": {"repository": repository, "tag": tag}}
+    return {"registry": "", "agent": ours, "training": ours | training}
+
+
+def from_example(home, name):
+    return "--values", EXAMPLE / "values.yaml", "--set-file", f"invitation={home / f'{name}.invitation'}"
+
+
+def variables(**values):
+    return [{"name": name, "value": value} for name, value in values.items()]
+
+
+def stored_code(kubectl, home, script):
+    """Put a script into a ConfigMap as the guide says, and return `spec.code`."""
+    (home / "train.py").write_text(script, encoding="utf-8")
+    (packing,) = [block for block in blocks(GUIDE, "sh") if "configmap" in block]
+    digest = command("sh", "-euc", packing.replace("studies", kubectl.namespace), cwd=home).split()[-2]
+    return {"configMap": "lesions-code", "digest": f"sha256:{digest}", "groups": ["hospitals"]}
+
+
+def job(name, group=None, **spec):
+    """Return the example's job. Fields that are ``None`` are left out."""
+    document = example("job")
+    document["metadata"]["name"] = name
+    document["spec"]["clientGroups"][0] |= group or {}
+    document["spec"] = {field: value for field, value in (document["spec"] | spec).items() if value is not None}
+    return document
+
+
+def plain_job(name, group=None, **spec):
+    """Return a job for `COUNTING` at one site."""
+    return job(name, group, **{"rounds": 2, "privacy": None, "evaluation": {"modes": []}, **spec})
+
+
+def await_listing(kubectl, name, words):
+    """Wait until `kubectl get` shows these words for a job, and print what it shows."""
+
+    def listing():
+        return kubectl("get", RESOURCE, name)
+
+    print(wait_until(lambda: (found := listing()).rstrip().endswith(words) and found, listing, SECONDS))
+
+
+def await_message(kubectl, name, words):
+    """Wait until the status of a job has these words."""
+    return kubectl.wait_for_job(name, lambda status: words in status.get("message", ""), words, SECONDS)
+
+
+def digest_of(kubectl, name):
+    return kubectl.wait_for_job(name, is_complete, "Complete", SECONDS)["model"]["digest"]
+
+
+def await_hold(site):
+    """Wait until the script is held in a site's training pod; return the pod and its log."""
+
+    def held():
+        pods = [pod for pod in site.training_pods() if pod["status"]["phase"] == "Running"]
+        logs = [(pod, site.kubectl("logs", pod["metadata"]["name"], "-c", "trainer")) for pod in pods]
+        return next((found for found in logs if "held in round 3" in found[1]), None)
+
+    return wait_until(held, "the script in round 3", SECONDS, pause=1)
+
+
+def assert_nothing_is_left(*sites):
+    def left():
+        return [name for site in sites for name in (*site.leftovers(), *site.cluster.pods_with_gpus())]
+
+    wait_until(lambda: not left(), lambda: f"the end of {left()}", pause=1)
+
+
+def callers(site):
+    return {
+        line.split("from=")[1].split()[0] for line in site.kubectl("logs", "server").splitlines() if "from=" in line
+    }
+
+
+@pytest.mark.timeout(2400, func_only=True)
+def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_model(
+    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+):
+    image = loaded_images["client"]
+    packages = pytorch.site_packages(image)
+    torch_on_node = pytorch.copy_to_nodes(sites_cluster.name, packages)
+    with_torch = pytorch.lend_to_processes(packages, tmp_path / "torch")
+    alone = fedjob("run", "laptop.yaml", "--dir", tmp_path / "run", cwd=home, **with_torch)
+    assert alone.returncode == 0, alone.stdout + alone.stderr
+    undisturbed = Folder(tmp_path / "run").status().model.digest
+
+    sites_cluster.set_gpus(0)
+    invite(kubectl, home, "north", "south", "west")
+    north, south = (stack.enter_context(site_namespace(sites_cluster, name, tmp_path)) for name in ("north", "south"))
+    with pytest.raises(CommandError, match="Forbidden"):
+        north.kubectl("get", "pods", "--all-namespaces")
+
+    def install(name, site):
+        site.add_data("scans", home / f"{name}.npz", "scans.npz")
+        site.add_claim("torch", torch_on_node)
+        server = site.start_server(image)
+        site.run_pod("control", image, "-c", CALL, SERVER=server, CALLER="control")
+        given = variables(PYTHONPATH="/opt/torch", SERVER=server, CALLER="script", **KERNELS)
+        values = chart_values(image, extraEnv=given)
+        site.install(*from_example(home, name), values=values | {"claims": {"torch": {"mountPath": "/opt/torch"}}})
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(install, ("north", "south"), (north, south)))
+    joining = home / "west.invitation", home / "west.npz", "--code", "Ask"
+    west = stack.enter_context(Agent(tmp_path / "west", *joining, approval="Ask", data="scans", **with_torch))
+    stack.callback(lambda: print(west.log()[-3000:]))
+    fingerprint = west.code(["north", "south", "west"])
+    for site in (north, south):
+        wait_until(lambda site=site: site.code() == fingerprint, "the same fingerprint")
+    for site in (north, south, west):
+        site.command("confirm", fingerprint)
+
+    # The first job waits for people and for GPUs, and loses a training pod within a round.
+    script = (EXAMPLE / "train.py").read_text(encoding="utf-8")
+    code = stored_code(kubectl, home, CALL + script.replace(BACKWARD, BACKWARD + HOLD))
+    sites_cluster.on_node("touch", f"{north.folder}/hold")
+    kubectl.apply(job("lesions", code=code))
+    await_listing(kubectl, "lesions", "north, south, west: Approval")
+    assert north.leftovers() == []
+    for site in (north, south, west):
+        site.command("approve", "lesions", "--until", (datetime.now(UTC) + timedelta(days=30)).date())
+    await_listing(kubectl, "lesions", "north, south: GPU")
+    assert "its training pod waits for a GPU" in kubectl("describe", RESOURCE, "lesions")
+    sites_cluster.set_gpus(2)
+    pod, log = await_hold(north)
+    assert gpus_of(pod) == 1
+    assert "the server is out of reach" in log
+    north.kubectl("delete", "pod", pod["metadata"]["name"], "--now")
+    assert await_hold(north)[0]["metadata"]["uid"] != pod["metadata"]["uid"]
+    assert committed(kubectl.status("lesions")) == 2
+    sites_cluster.on_node("rm", f"{north.folder}/hold")
+    assert digest_of(kubectl, "lesions") == undisturbed
+    assert_nothing_is_left(north, south)
+    coordinate(kubectl, home, "model", "pull", "lesions", "--file", "model.safetensors")
+    assert f"sha256:{hashlib.sha256((home / 'model.safetensors').read_bytes()).hexdigest()}" == undisturbed
+
+    # The second job needs no person, and loses an agent within a round.
+    sites_cluster.on_node("touch", f"{south.folder}/hold")
+    kubectl.apply(job("again", code=code))
+    pod, _ = await_hold(south)
+    south.kubectl("delete", "pod", "-l", AGENT, "--now")
+    wait_until(lambda: pod["metadata"]["uid"] not in uids_of(south.kubectl, TRAINING), "the end of the agent's pod")
+    sites_cluster.on_node("rm", f"{south.folder}/hold")
+    assert digest_of(kubectl, "again") == undisturbed
+    assert_nothing_is_left(north, south)
+    assert callers(north) == callers(south) == {"control"}
+
+    # Two sites take turns on one GPU.
+    sites_cluster.set_gpus(1)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda site: site.install("--reuse-values", values={"idleSeconds": 1}), (north, south)))
+    (home / "train.py").write_text(COUNTING, encoding="utf-8")
+    changes = "--set=metadata.name=turns", "--set=spec.rounds=2", "--set=spec.evaluation.modes=[]"
+    coordinate(kubectl, home, "submit", "job.yaml", *changes)
+    await_listing(kubectl, "turns", "north, south, west: Approval")  # other code needs people again
+    for site in (north, south, west):
+        site.command("approve", "turns")
+    digest_of(kubectl, "turns")
+    assert_nothing_is_left(north, south)
+
+    kubectl.apply(job("image", {"image": f"registry.example.org/team/unet@sha256:{'0' * 64}"}))
+    await_message(kubectl, "image", "the site starts no training pods")
+
+
+def test_a_deployment_moves_to_the_chart_and_then_runs_an_allowed_image(
+    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+):
+    image = loaded_images["client"]
+    sites_cluster.set_gpus(1)
+    invite(kubectl, home, "north")
+    north = stack.enter_context(site_namespace(sites_cluster, "north", tmp_path))
+    north.add_data("patients", write_patients(tmp_path / "patients.csv", 1), "patients.csv")
+    north.kubectl("create", "secret", "generic", "invitation", f"--from-file=invitation={home / 'north.invitation'}")
+    *others, deployment = yaml.safe_load_all((hubs.EXAMPLE / "site.yaml").read_text(encoding="utf-8"))
+    deployment["spec"]["template"]["spec"]["containers"][0]["image"] = image
+    for document in (*others, deployment):
+        north.kubectl.apply(document)
+    await_sites(kubectl, 1)
+    fingerprint = north.code()
+    north.command("confirm", fingerprint, "--without-secure-aggregation")
+    study = hubs.example("job")
+    del study["spec"]["privacy"]
+    study["spec"]["clientGroups"][0]["external"]["federation"] = "imaging"
+    kubectl.apply(study)
+    await_listing(kubectl, "risk", "north: Approval")
+    north.command("approve", "risk")
+    digest_of(kubectl, "risk")
+    audit_log = "exec", "deployment/agent", "--", "cat", "/state/site/audit.jsonl"
+    history = north.kubectl(*audit_log)
+    assert sites_cluster.pods_with_gpus()
+
+    north.kubectl("delete", "deployment/agent", "networkpolicy/agent", "--cascade=foreground")
+    moved = {"state": {"existingClaim": "agent-state"}, "claims": {"patients": {"mountPath": "/data"}}}
+    north.install(values=chart_values(image) | moved | {"maxGpus": 1, "allowedImages": ["fedjob.invalid/counting"]})
+    assert north.code() == fingerprint
+    assert north.kubectl(*audit_log).startswith(history)
+    assert "risk" in north.command("jobs")
+    assert_nothing_is_left(north)
+
+    north.command("set", "code=Ask")
+    (context := tmp_path / "image").mkdir()
+    (context / "train.py").write_text(COUNTING, encoding="utf-8")
+    (context / "Dockerfile").write_text(f"FROM {image}\nCOPY train.py /opt/trainer/\n", encoding="utf-8")
+    build_and_load(sites_cluster.name, "fedjob.invalid/counting:e2e", context)
+    allowed = sites_cluster.pin("fedjob.invalid/counting:e2e")
+    kubectl.apply(plain_job("other", {"image": sites_cluster.pin(image)}, data={"name": "patients"}))
+    await_message(kubectl, "other", "the site does not allow the job's image")
+    kubectl.apply(plain_job("allowed", {"image": allowed}, data={"name": "patients"}))
+    await_listing(kubectl, "allowed", "north: Approval")
+    assert allowed in north.command("show", "allowed")
+    north.command("approve", "allowed")
+    digest_of(kubectl, "allowed")  # only that image has the script
+    assert_nothing_is_left(north)
+
+
+def test_a_site_refuses_code_if_its_cluster_ignores_network_policies(
+    kubectl, cluster, loaded_images, home, stack, tmp_path
+):
+    image = loaded_images["client"]
+    invite(kubectl, home, "north")
+    north = stack.enter_context(site_namespace(existing_cluster(cluster, tmp_path), "north", tmp_path))
+    if "kindnet" in kubectl.within("kube-system").names("daemonsets"):  # it enforces them, so undo their effect
+        spec = {"podSelector": {}, "egress": [{}]}
+        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "open"}}
+        north.kubectl.apply(policy | {"spec": spec})
+    north.add_data("scans", home / "north.npz", "scans.npz")
+    values = chart_values(image, extraEnv=variables(SERVER=north.start_server(image), CALLER="script"))
+    north.install(*from_example(home, "north"), values=values)
+    await_sites(kubectl, 1)
+    north.command("confirm", north.code(), "--without-secure-aggregation")
+    code = stored_code(kubectl, home, CALL + COUNTING)
+
+    def run(name):
+        kubectl.apply(plain_job(name, {"gpus": None}, code=code))
+        await_listing(kubectl, name, "north: Approval")
+        north.command("approve", name)
+
+    run("refused")
+    await_message(kubectl, "refused", "does not cut training pods off from the network")
+    assert_nothing_is_left(north)
+    assert callers(north) == set()
+
+    kubectl("delete", RESOURCE, "refused")
+    north.install("--reuse-values", values={"waiveIsolation": True})
+    run("waived")
+    digest_of(kubectl, "waived")
+    assert callers(north) == {"script"}
