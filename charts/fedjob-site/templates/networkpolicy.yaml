@@ -3,6 +3,10 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   {{- include "site.metadata" (list "training" .) | nindent 2 }}
+  annotations:
+    # A training pod outlives an uninstallation by some seconds, in which it must not get a network.
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Delete=false
 spec:
   podSelector:
     matchLabels: {fedjob.dev/site-role: training}
