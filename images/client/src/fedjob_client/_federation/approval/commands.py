@@ -101,7 +101,7 @@ def approve(
             limits = read_limits(until, runs, utc_now())
             if can_ask:
                 _print(MEANING)
-                require_consent(f"Approve {limits}?", "--digest", is_given=False)
+                require_consent(f"Approve {limits.in_words()}?", "--digest", is_given=False)
             _print(review.approve_standing(job, limits, digest))
             return
         if can_ask and (screen := review.unread_project(job)) and screen.can_approve:

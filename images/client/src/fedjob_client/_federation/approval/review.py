@@ -232,7 +232,7 @@ class Review:
                     remove_refusal(mandate.folder)
         sections += section("What a standing approval means", MEANING)
         lines = [*(f"  {line}" for line in self._continuation(record)), *section_lines(sections)]
-        outcome = f"You have approved this analysis for {limits}: {record.notice.analysis}"
+        outcome = f"You have approved this analysis for {limits.in_words()}: {record.notice.analysis}"
         revoking = f"To revoke that: {self._folder.command(f'reject {PREFIX}{standing.id}')}"
         return [_title(record), *lines, "", outcome, revoking]
 

@@ -27,7 +27,8 @@ class Limits:
     until: date
     runs: int
 
-    def __str__(self) -> str:
+    def in_words(self) -> str:
+        """Return both limits as a part of a sentence."""
         runs = "1 run" if self.runs == 1 else f"{self.runs} runs"
         return f"at most {runs} from now on, until the end of {self.until} (UTC)"
 

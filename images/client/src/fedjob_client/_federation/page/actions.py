@@ -43,7 +43,7 @@ def _approve_standing(folder: AgentFolder, form: Fields) -> list[str]:
     screen = job_screen(folder, job_record(folder, form["id"]))
     _require_same_screen(screen, form)
     Review(folder).approve_standing(f"job/{form['id']}", limits, screen.digest)
-    return [f"You have approved this analysis for {limits}.", "You can revoke that in the overview."]
+    return [f"You have approved this analysis for {limits.in_words()}.", "You can revoke that in the overview."]
 
 
 def _revoke_standing(folder: AgentFolder, form: Fields) -> list[str]:
