@@ -19,6 +19,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Final
 
+from fedjob_client._federation.approval.assessment import AWAITS_HUB
 from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.approval.records import DECISION_FILE
 from fedjob_client._federation.folder import AgentFolder, read_record, write_record
@@ -210,6 +211,8 @@ class SiteJobs:
     def _status_in_words(self, job: JobNotice, decision: Decision) -> str:
         show = self._folder.command(f"show {job.uid[:8]}")  # the name could be anything, and people paste commands
         match decision.verdict:
+            case Verdict.AWAITING_APPROVAL if decision.message in AWAITS_HUB:
+                return f"waits: {decision.message}"
             case Verdict.AWAITING_APPROVAL:
                 return f"waits for your approval; read it with `{show}`, then approve or reject it"
             case Verdict.AWAITING_KEYS:

@@ -15,6 +15,7 @@ from fedjob_client._federation.page.history import events
 from fedjob_client._federation.page.waiting import pending_decisions
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client._policy.member_wait import MemberWait, store_wait
+from fedjob_client._policy.pod_settings import PODS_VARIABLE
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._user_code.archive import digest_of
 from tests.unit.client.federation.approval.hospital import COLUMNS, DIGEST, SECURE, SITES, an_analysis, variations
@@ -299,3 +300,37 @@ def test_the_site_sees_what_the_pod_of_an_active_job_waits_for(site, typed):  # 
         assert "its training pod waits for a GPU: 0/2 nodes are available" in text
     site.announce(an_analysis(), state="Paused")
     assert "waits" not in typed("jobs")
+
+
+def test_nobody_is_asked_about_a_job_whose_code_is_still_on_its_way(site):
+    site.edit(code="Ask")
+    assert "has not received the code" in site.announce(a_job(code=DIGEST))
+    assert asked(site) == []
+
+
+@pytest.mark.parametrize("limits", [None, Limits(until=LAST_DAY, runs=1)], ids=["single", "standing"])
+def test_an_approval_ends_when_the_site_isolates_the_job_less(site, monkeypatch, tmp_path, limits):
+    def pods(**settings):
+        (tmp_path / "pods.json").write_text(json.dumps({"image": "client:1"} | settings))
+        monkeypatch.setenv(PODS_VARIABLE, str(tmp_path / "pods.json"))
+
+    def approve():
+        uid = site.notice.uid
+        return site.review.approve_standing(uid, limits) if limits else site.review.approve(uid)
+
+    weaker = "AwaitingApproval: the site would now run it with less isolation than at its approval"
+    pods()
+    site.announce(a_job())
+    approve()
+    assert site.answer() == "Approved"
+    pods(waivesIsolation=True)
+    assert site.answer() == weaker
+    with pytest.raises(SettingsError, match="less isolation than when it was last shown"):
+        approve()
+    site.show()
+    approve()
+    assert site.answer() == "Approved"
+    pods()
+    assert site.answer() == "Approved"
+    monkeypatch.delenv(PODS_VARIABLE)
+    assert site.answer() == weaker

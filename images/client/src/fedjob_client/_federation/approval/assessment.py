@@ -12,11 +12,12 @@ the repetitions of a job.
 """
 
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 from fedjob_client._federation.approval.earlier_jobs import check_against_earlier
 from fedjob_client._federation.approval.protection import protection
-from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope
-from fedjob_client._federation.approval.standing import Coverage, coverage
+from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope, confinement_of
+from fedjob_client._federation.approval.standing import AWAITS_MODEL, LESS_CONFINED, Coverage, coverage
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.requests import REPLAYED, column_keys, covering_project
 from fedjob_client._federation.trust import KeyTrust
@@ -36,6 +37,10 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._runtime.process import utc_now
+
+_AWAITS_CODE: Final = "the site has not received the code with the job's digest"
+AWAITS_HUB: Final = frozenset({_AWAITS_CODE, AWAITS_MODEL})
+"""The reasons for which a job waits for the hub, and may never need a person."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,11 +121,13 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     has_started = record.start is not None
     binding_approval = approval if by_person or has_started else None
     assessment = if_approved(store, record, policy, trust, binding_approval)
-    if assessment.mandate is None or by_person:  # the job cannot run anyway, or needs no further consent
+    if assessment.mandate is None:  # the job cannot run anyway
+        return assessment
+    if approval and by_person and confinement_of(assessment.mandate) >= approval.confinement:
         return assessment
     if not needs_person(assessment.mandate, policy):
         return assessment
-    covered = coverage(store, record, assessment.mandate.analysis, utc_now())
+    covered = coverage(store, record, assessment.mandate, utc_now())
     if standing := covered.approval:
         # A renewal with other columns does not change those of a running job.
         scope = approval if standing.has_counted(record) else standing.scope
@@ -128,6 +135,8 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
     has_outdated_approval = record.approvals and not approval
     if covered.reason:
         reason = covered.reason
+    elif by_person:
+        reason = LESS_CONFINED
     elif has_outdated_approval:
         reason = "the analysis has changed since its approval"
     elif record.expired:
@@ -169,7 +178,7 @@ def if_approved(
     except RefusedError as error:
         return Assessment(Verdict.REFUSED, str(error))
     if analysis.code and not store.has_code(notice.uid, analysis.code):
-        return Assessment(Verdict.AWAITING_APPROVAL, "the site has not received the code with the job's digest")
+        return Assessment(Verdict.AWAITING_APPROVAL, _AWAITS_CODE)
     columns = scope.columns if scope else None
     mandate = Mandate(
         site=site,

@@ -9,6 +9,7 @@ The *hub* announces each job in a *notice*. A job that it announces again after 
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from enum import IntEnum
 from functools import lru_cache
 from pathlib import Path
 from typing import Final, Self
@@ -18,7 +19,7 @@ from pydantic import AwareDatetime, Field, ValidationError
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._federation.folder import FORMAT, AgentFolder, read_record, write_record
 from fedjob_client._policy.data_files import file_version
-from fedjob_client._policy.mandate import STATE_PREFIX
+from fedjob_client._policy.mandate import STATE_PREFIX, Mandate
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._codes.routes import __version__
@@ -36,12 +37,29 @@ DECISION_FILE: Final = "decision.json"
 KEPT_APPROVALS: Final = 20
 
 
+class Confinement(IntEnum):
+    """Where a job's training runs. A higher value protects the site more."""
+
+    BESIDE_KEY = 0
+    POD = 1
+    ISOLATED_POD = 2
+
+
+def confinement_of(mandate: Mandate) -> Confinement:
+    """Return where a job would train."""
+    if mandate.pods is None:
+        return Confinement.BESIDE_KEY
+    return Confinement.POD if mandate.pods.waives_isolation else Confinement.ISOLATED_POD
+
+
 class Scope(Answer):
-    """An analysis, and the columns that it gets at this site."""
+    """An analysis, the columns that it gets at this site, and where it trains."""
 
     analysis: Sha256Digest
     columns: tuple[str, ...] | None = None
     """``None`` if the site's policy does not list its columns."""
+    confinement: Confinement = Field(default=Confinement.BESIDE_KEY, exclude_if=lambda value: not value)
+    """The least that a person was promised."""
 
 
 class Approval(Scope):

@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from fedjob_client._federation.approval import standing_review
-from fedjob_client._federation.approval.assessment import Assessment, assess, if_approved
+from fedjob_client._federation.approval.assessment import AWAITS_HUB, Assessment, assess, if_approved
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import (
@@ -28,7 +28,7 @@ from fedjob_client._federation.approval.description import (
     summary_of,
 )
 from fedjob_client._federation.approval.earlier_jobs import objections_from_earlier
-from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading
+from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading, confinement_of
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.standing import PREFIX, StandingStore
 from fedjob_client._federation.approval.standing_limits import MEANING, Limits
@@ -197,7 +197,10 @@ class Review:
             sections = self._description(record, policy, prospect.mandate) + self._differences(record, prospect)
             columns = prospect.mandate.columns
             self._audit(record, Verdict.APPROVED, **_approved_fields(prospect.mandate))
-            approval = Approval(analysis=notice.analysis, columns=columns, at=utc_now(), by_person=True)
+            confinement = confinement_of(prospect.mandate)
+            approval = Approval(
+                analysis=notice.analysis, columns=columns, confinement=confinement, at=utc_now(), by_person=True
+            )
             self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
             with reporting_write_errors(prospect.mandate.folder):
                 remove_refusal(prospect.mandate.folder)  # so that a job that was refused for its rows is tried again
@@ -277,6 +280,8 @@ class Review:
         notice = record.notice
         shown = record.shown
         remedy = f"read it with `{self._folder.command(f'show {notice.uid}')}`"
+        if shown and confinement_of(mandate) < shown.confinement:  # no digest covers this
+            raise SettingsError(f"the job would now run with less isolation than when it was last shown; {remedy}")
         if digest is not None:
             if whole_digest(digest) is None:
                 raise SettingsError(f"--digest {quote(digest)} is not the whole digest of an analysis; {remedy}")
@@ -342,8 +347,8 @@ class Review:
             "analysis": notice.analysis,
             "results": str(results) if has_own_results else None,
         }
-        if assessment.coverage.awaits_model:
-            entry["awaitsModel"] = True
+        if assessment.verdict is Verdict.AWAITING_APPROVAL and assessment.message in AWAITS_HUB:
+            entry["awaitsHub"] = True
         may_have_pod = assessment.verdict is Verdict.APPROVED and notice.state is JobState.ACTIVE
         if may_have_pod and (wait := read_wait(self._folder.job_folder(notice.uid))):
             entry["waitsFor"] = wait.cause
@@ -514,6 +519,8 @@ def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
     notice = record.notice
     columns = mandate.columns if mandate else None
     shown = Reading(analysis=notice.analysis, columns=columns, name=notice.name, at=utc_now())
+    if mandate:
+        shown = shown.model_copy(update={"confinement": confinement_of(mandate)})
     return record.model_copy(update={"shown": shown})
 
 

@@ -17,9 +17,10 @@ from typing import Final, Self
 
 from pydantic import AwareDatetime, Field
 
-from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Scope
+from fedjob_client._federation.approval.records import Approval, Confinement, JobRecord, JobStore, Scope, confinement_of
 from fedjob_client._federation.folder import FORMAT, AgentFolder, read_record, reporting_write_errors, write_record
 from fedjob_client._federation.results import received_model
+from fedjob_client._policy.mandate import Mandate
 from fedjob_client._program.task_history import shown_models
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.job_scope import JobScope
@@ -29,6 +30,8 @@ from fedjob_protocol.wire import Answer, Identifier, Sha256Digest
 
 PREFIX: Final = "standing/"
 """Commands take a standing approval by its id after this."""
+LESS_CONFINED: Final = "the site would now run it with less isolation than at its approval"
+AWAITS_MODEL: Final = "its initial model is unknown here so far; the site waits for the results of an earlier job"
 _ANY_JOB: Final = "any"
 
 
@@ -57,6 +60,7 @@ class StandingApproval(Answer):
     """The job that the person has approved."""
     analysis: JobScope
     columns: tuple[str, ...] | None
+    confinement: Confinement = Confinement.BESIDE_KEY
     keys: Sha256Digest
     """The digest of the list of the sites' public keys."""
     until: date
@@ -82,7 +86,8 @@ class StandingApproval(Answer):
 
     def has_counted(self, record: JobRecord) -> bool:
         """Return whether a job's current approval has used a run already."""
-        return record.approval is not None and CoveredJob.of(record, record.approval) in self.jobs
+        approval = record.approval
+        return approval is not None and approval.standing == self.id and CoveredJob.of(record, approval) in self.jobs
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +96,6 @@ class Coverage:
 
     approval: StandingApproval | None = None
     reason: str = ""
-    awaits_model: bool = False
-    """True if the job lacks only its initial model, which a covered job may yet deliver."""
 
 
 class StandingStore:
@@ -163,8 +166,9 @@ def terms_of(analysis: JobScope, uid: str) -> JobScope:
     return analysis.model_copy(update={"config": config.model_copy(update=changes), "init_from": None})
 
 
-def coverage(store: JobStore, record: JobRecord, analysis: JobScope, now: datetime) -> Coverage:
+def coverage(store: JobStore, record: JobRecord, mandate: Mandate, now: datetime) -> Coverage:
     """Return whether a standing approval lets an open job run without a person."""
+    analysis = mandate.analysis
     if analysis.config.project:
         return Coverage()
     standing = StandingStore(store.folder).matching(analysis, record.notice.uid)
@@ -175,6 +179,8 @@ def coverage(store: JobStore, record: JobRecord, analysis: JobScope, now: dateti
         return Coverage(reason="its standing approval has expired")
     if standing.keys != record.notice.keys:
         return Coverage(reason="the list of keys has changed since its standing approval")
+    if confinement_of(mandate) < standing.confinement:
+        return Coverage(reason=LESS_CONFINED)
     if standing.has_counted(record):
         return Coverage(standing)
     if standing.runs_left == 0:
@@ -182,8 +188,7 @@ def coverage(store: JobStore, record: JobRecord, analysis: JobScope, now: dateti
     if knows_model(store, standing, analysis.init_from):
         return Coverage(standing)
     if analysis.init_from and any(_may_deliver(store, job) for job in standing.jobs):
-        reason = "its initial model is unknown here so far; the site waits for the results of an earlier job"
-        return Coverage(reason=reason, awaits_model=True)
+        return Coverage(reason=AWAITS_MODEL)
     return Coverage(reason="its initial model is not from a job under its standing approval")
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from fedjob_client._federation.approval.assessment import Assessment, needs_person
 from fedjob_client._federation.approval.description import changes
-from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore
+from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, confinement_of
 from fedjob_client._federation.approval.standing import (
     PREFIX,
     CoveredJob,
@@ -59,7 +59,8 @@ def grant(store: JobStore, record: JobRecord, mandate: Mandate, limits: Limits) 
     approval_id = earlier.id if earlier else secrets.token_hex(4)
     jobs = earlier.jobs if earlier else ()
     own = record.approval
-    if own and (own.by_person or not record.is_open):  # it needs no run, but a later job may start from its model
+    stands_alone = own is not None and own.by_person and own.confinement <= confinement_of(mandate)
+    if own and (stands_alone or not record.is_open):  # it needs no run, but a later job may start from its model
         jobs += (CoveredJob.of(record, own),)
     elif record.is_open and (own is None or own.standing != approval_id):
         covered = Approval(
@@ -72,6 +73,7 @@ def grant(store: JobStore, record: JobRecord, mandate: Mandate, limits: Limits) 
         job_uid=notice.uid,
         analysis=analysis,
         columns=mandate.columns,
+        confinement=confinement_of(mandate),
         keys=notice.keys,
         until=limits.until,
         runs_left=limits.runs,

@@ -65,7 +65,7 @@ def _of_project(folder: AgentFolder, entry: Mapping[str, Any]) -> Pending | None
 def _of_job(entry: Mapping[str, Any]) -> Pending | None:
     if entry["verdict"] != Verdict.AWAITING_APPROVAL or entry["state"] not in (JobState.ACTIVE, JobState.PAUSED):
         return None
-    if entry.get("awaitsModel"):  # its standing approval may still cover it
+    if entry.get("awaitsHub"):  # a standing approval may still cover it
         return None
     headline = f"The job {entry['uid'][:8]} needs your approval"
     if entry.get("exception"):
