@@ -1,0 +1,106 @@
+"""Sites with other settings: a pod for each turn, no waiver of isolation, a move to pods, and an older agent."""
+
+import pytest
+
+from tests.integration.federation.jobs import training
+from tests.integration.federation.pods.jobs import (
+    IMAGE,
+    KINDS,
+    PODS,
+    PROCESSES,
+    Gate,
+    federation,
+    job,
+    outcome,
+    wait_for_reason,
+)
+from tests.released.releases import Release
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_site_frees_its_gpu_between_its_turns(tmp_path, in_processes, kind):
+    with federation(tmp_path, PODS | {"north": {"idleSeconds": 0}}) as heart:
+        north, south = heart.clusters["north"], heart.clusters["south"]
+        gates = [Gate(heart, "east", f"training-{number}") for number in (1, 2, 3)]
+        run = heart.approved(job(kind, "turns"))
+        for number, gate in enumerate(gates, 1):
+            gate.reached()
+            run.wait_until(lambda number=number: has_trained(heart.agents["north"], number), "north's training")
+            run.wait_until(lambda: not north.leftovers(), "the end of north's pod")
+            assert (north.requested_gpus(), south.requested_gpus()) == (0, 1)
+            gate.open()
+
+        assert outcome(heart, run) == in_processes[kind]
+        assert len(north.trainers()) > len(gates)
+        assert len(south.trainers()) == 1
+        heart.assert_nothing_is_left()
+
+
+def has_trained(agent, number):
+    return any((line["task"], line.get("round")) == ("train", number) for line in agent.audit())
+
+
+def test_a_site_whose_pods_have_a_network_refuses_before_the_code_starts(tmp_path):
+    with federation(tmp_path, PODS | {"north": {"waivesIsolation": False}}) as heart:
+        cluster = heart.clusters["north"]
+        run = heart.approved(job("script", "open"))
+
+        assert run.finish() != 0
+        message = run.folder.status().message
+        assert "north" in message
+        assert "does not cut training pods off from the network" in message
+        assert {container for _, container, _ in cluster.started} == {"listener", "probe"}
+        assert "north" not in (tmp_path / "imports").read_text()
+        heart.assert_nothing_is_left()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_site_moves_to_pods_and_back_in_the_middle_of_a_job(tmp_path, in_processes, kind):
+    with federation(tmp_path, PROCESSES) as heart:
+        north = heart.agents["north"]
+        key = (north.state / "party.key").read_bytes()
+        gates = [Gate(heart, "north", f"training-{number}") for number in (2, 3)]
+        run = heart.approved(job(kind, "moving"))
+        for gate, settings in zip(gates, ({}, None), strict=True):
+            gate.reached()
+            audit = north.audit()
+            heart.restart("north", settings)
+            gate.open()
+            assert north.audit()[: len(audit)] == audit
+
+        assert outcome(heart, run) == in_processes[kind]
+        assert len(heart.clusters["north"].trainers()) == 1
+        assert (north.state / "party.key").read_bytes() == key
+
+
+def test_a_site_that_has_moved_to_pods_keeps_its_history_of_rows(tmp_path):
+    with federation(tmp_path, PROCESSES) as heart:
+        north = heart.agents["north"]
+        digest = heart.complete(heart.run(training("before")))
+        heart.restart("north", {})
+        assert heart.complete(heart.run(training("after"))) == digest
+        assert heart.clusters["north"].trainers()
+
+        north.file.write_text("".join(north.file.read_text().splitlines(keepends=True)[:-1]))
+        run = heart.run(training("one-row-fewer"))
+        assert run.finish() != 0
+        assert "allowSimilarRows" in run.output
+        heart.assert_nothing_is_left()
+
+
+def test_an_agent_of_0_4_0_takes_part_unless_the_job_names_gpus_or_an_image(tmp_path, in_processes):
+    allowing = {"images": [IMAGE]}
+    pods = PODS | {"north": allowing, "south": allowing}
+    with federation(tmp_path, pods, variables={"east": {"PYTHONPATH": Release("0.4.0").python_path()}}) as heart:
+        assert "0.4.0" in heart.command("federation", "show", "heart").stdout
+        for kind in KINDS:
+            assert outcome(heart, heart.approved(job(kind, kind, group={}))) == in_processes[kind]
+        assert len(heart.clusters["north"].trainers()) == len(KINDS)
+
+        for field, value in {"gpus": 1, "image": IMAGE}.items():
+            run = heart.run(job("script", field, group={field: value}))
+            print(wait_for_reason(run, f"east: refused ({field}", "may have to upgrade"))
+            heart.command("stop", f"runs/{field}")
+        heart.assert_nothing_is_left()

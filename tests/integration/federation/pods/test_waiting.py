@@ -1,0 +1,69 @@
+"""A job names the site whose pod is held up and the reason, and waits for it beyond its deadlines."""
+
+import time
+
+import pytest
+
+from tests.integration.federation.pods.jobs import IMAGE, PODS, Gate, federation, job, outcome, wait_for_reason
+
+pytestmark = pytest.mark.slow
+
+DEADLINE_SECONDS = 30
+LOADING_SECONDS = 60
+"""The operator's limit for a request that gives a client its job."""
+INTERNALS = ("nodes are available", "nvidia.com", "training-", "pull access denied", "has not admitted")
+
+
+def assert_waits(heart, run, reason, seconds=0):
+    wait_for_reason(run, "north", reason)
+    time.sleep(seconds)
+    status = wait_for_reason(run, "north", reason)
+    told = status + run.output + heart.hub.view().model_dump_json()
+    assert [words for words in INTERNALS if words in told] == []
+
+
+def test_a_job_waits_for_a_gpu_beyond_its_deadlines(tmp_path, in_processes):
+    deadlines = {
+        "startupDeadlineSeconds": DEADLINE_SECONDS,
+        "roundPolicy": {"deadlineSeconds": DEADLINE_SECONDS, "maxAttempts": 1},
+        "evaluation": {"modes": ["Clients"], "deadlineSeconds": DEADLINE_SECONDS},
+    }
+    with federation(tmp_path, PODS) as heart:
+        cluster = heart.clusters["north"]
+        gates = [Gate(heart, "north", step) for step in ("training-2", "evaluation-2")]
+        cluster.gpus = 0
+        run = heart.approved(job("class", "patient", **deadlines))
+        assert_waits(heart, run, "waits for a GPU", LOADING_SECONDS + 10)
+        assert len(cluster.jobs()) == 1
+        assert len(cluster.received) == 2  # the first Job, with its Secret, has kept its place
+        cluster.gpus = 1
+        for gate in gates:
+            gate.reached()
+            cluster.gpus = 0
+            cluster.evict_pod()
+            assert_waits(heart, run, "waits for a GPU", DEADLINE_SECONDS + 10)
+            gate.open()
+            cluster.gpus = 1
+
+        assert outcome(heart, run) == in_processes["class"]
+        heart.assert_nothing_is_left()
+
+
+def test_a_job_with_an_image_names_each_reason_in_turn(tmp_path, in_processes):
+    with federation(tmp_path, {name: {"images": ["registry.example.org/team/"]} for name in PODS}) as heart:
+        cluster = heart.clusters["north"]
+        cluster.admits = False
+        cluster.gpus = 0
+        cluster.pulls = False
+        run = heart.approved(job("script", "reasons", group={"gpus": 1, "image": IMAGE}))
+        assert_waits(heart, run, "waits in the site's queue")
+        cluster.admits = True
+        assert_waits(heart, run, "waits for a GPU")
+        assert "Insufficient nvidia.com/gpu" in heart.agents["north"].command("jobs", "-o", "json").stdout
+        cluster.gpus = 1
+        assert_waits(heart, run, "waits for its image")
+        cluster.pulls = True
+
+        assert outcome(heart, run) == in_processes["script"]
+        assert [pod.containers[-1]["image"] for pod in cluster.trainers()] == [IMAGE]
+        heart.assert_nothing_is_left()
