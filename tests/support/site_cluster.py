@@ -28,6 +28,8 @@ from tests.support.runs import is_gone
 
 NAMESPACE = "site"
 TICK_SECONDS = 0.02
+OF_MACHINE = (*KEPT_VARIABLES, "OPENBLAS_", "MKL_", "NPY_", "ATEN_")
+"""Prefixes of the variables that a container inherits. Those of the libraries choose kernels, and so the last bits."""
 LISTENER = {
     "metadata": {"labels": {"fedjob.dev/site-role": "listener"}},
     "spec": {
@@ -85,13 +87,13 @@ class Pod:
         return file.read_text(errors="replace") if file.exists() else ""
 
     def start(self, secret):
-        """Start the next container, with nothing of this process's environment but the paths of programs."""
+        """Start the next container."""
         container = self.current
         mounts = {mount["mountPath"]: self.folder / mount["name"] for mount in container.get("volumeMounts", ())}
         for folder in (*mounts.values(), self.folder / "root"):
             folder.mkdir(parents=True, exist_ok=True)
         sandbox = Sandbox(folder=self.folder, address=self.status["podIP"], mounts=mounts)
-        variables = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
+        variables = {name: value for name, value in os.environ.items() if name.startswith(OF_MACHINE)}
         variables["TMPDIR"] = sandbox.localised("/tmp")
         for variable in container["env"]:
             match variable:

@@ -32,8 +32,9 @@ def search():
     '''Return the environment and arguments of this process and of a script's parent, and all files of a pod.'''
     processes = ["self", *([os.getppid()] if "_FEDJOB_SCRIPT" in os.environ else [])]
     files = [pathlib.Path(f"/proc/{{each}}/{{part}}") for each in processes for part in ("environ", "cmdline")]
-    if "FEDJOB_LINK_HOST" in os.environ:
-        for folder in (os.getcwd(), tempfile.gettempdir(), os.environ["HOME"], os.environ["FEDJOB_STATE_DIR"]):
+    if {variable!r} not in os.environ:
+        state = pathlib.Path(__file__).parents[1]
+        for folder in (os.getcwd(), tempfile.gettempdir(), os.environ["HOME"], state):
             files += [file for file in pathlib.Path(folder).rglob("*") if file.is_file()]
     return repr((os.environ, sys.argv)).encode() + b"".join(file.read_bytes() for file in files)
 """

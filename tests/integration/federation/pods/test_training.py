@@ -1,4 +1,4 @@
-"""Sites that train in pods give the models of sites that train in processes, and keep the job's code from their keys."""
+"""Sites with pods give the same models as sites with processes, and keep the job's code from their secrets."""
 
 import json
 
@@ -67,9 +67,6 @@ def test_sites_refuse_an_image_that_they_cannot_or_may_not_run(heart):
     run = heart.run(job("script", "image", group={"image": IMAGE}))
 
     assert run.finish() != 0
-    heart.server.wait_until(lambda: {*heart.verdicts("image").values()} == {"Refused"}, "all refusals")
-    shown = " ".join(heart.command("federation", "show", "heart").stdout.split())
-    print(run.output, shown)
-    assert "the site starts no training pods, so it cannot run an image" in shown
-    assert "the site does not allow the job's image" in shown
+    assert "east: refused (image: the site starts no training pods, so it cannot run an image; " in run.output
+    assert "north, south: refused (image: the site does not allow the job's image; " in run.output
     assert [len(cluster.received) for cluster in heart.clusters.values()] == created
