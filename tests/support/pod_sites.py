@@ -1,5 +1,7 @@
 """A federation of real processes whose sites can train in pods, each site on its own `SiteCluster`."""
 
+from pathlib import Path
+
 from tests.support.federations import Agent, Consortium, at_each, confirm, write_patients
 from tests.support.site_cluster import SiteCluster
 from tests.support.waiting import wait_until
@@ -11,11 +13,11 @@ SITE_VARIABLE = "TEST_SITE"
 class PodConsortium(Consortium):
     """The federation `heart`, whose sites accept code."""
 
-    def __init__(self, folder, *options, url=None):
+    def __init__(self, folder: Path, *options: object, url: str | None = None) -> None:
         super().__init__(folder, *options, url=url)
         self.clusters = {}
 
-    def add_sites(self, pods, *options, data="patients", write=None, variables=None):
+    def add_sites(self, pods, *options, data="patients", write=None, variables=None) -> None:
         """Let sites join and confirm their keys.
 
         Args:
@@ -25,7 +27,7 @@ class PodConsortium(Consortium):
             write: Writes a site's data into its folder with a seed, and returns their path.
             variables: Further variables of some sites' programs.
         """
-        hub = self.hub
+        assert self.hub
         write = write or (lambda folder, seed: write_patients(folder / "patients.csv", seed))
         self.command("federation", "invite", "heart", *pods)
         for seed, (name, settings) in enumerate(pods.items()):
@@ -35,8 +37,12 @@ class PodConsortium(Consortium):
             invitation = self.home / f"{name}.invitation"
             agent = Agent(path.parent, invitation, path, "--code", "Ask", *options, data=data, **own)
             self.agents[name] = self.enter_context(agent)
-        for name, agent in self.agents.items():
-            agent.wait_until(lambda name=name: hub.catalogue().sites.get(name), f"the offer of {name}")
+        self.confirm_keys()
+
+    def confirm_keys(self):
+        """Wait for the offers of all sites, and let them confirm their keys."""
+        hub = self.hub
+        wait_until(lambda: all(map(hub.catalogue().sites.get, self.agents)), lambda: f"all offers{self.logs()}")
         confirm(self.agents)
 
     def restart(self, name, settings):

@@ -8,6 +8,7 @@ the network, and sees the site's data at their usual paths.
 import json
 import os
 import secrets
+import shutil
 import signal
 import ssl
 import subprocess
@@ -30,6 +31,8 @@ NAMESPACE = "site"
 TICK_SECONDS = 0.02
 OF_MACHINE = (*KEPT_VARIABLES, "OPENBLAS_", "MKL_", "NPY_", "ATEN_")
 """Prefixes of the variables that a container inherits. Those of the libraries choose kernels, and so the last bits."""
+NO_EGRESS = {"metadata": {"name": "training"}, "spec": {"podSelector": {}, "policyTypes": ["Egress"]}}
+"""The NetworkPolicy that this cluster has, but does not enforce."""
 LISTENER = {
     "metadata": {"labels": {"fedjob.dev/site-role": "listener"}},
     "spec": {
@@ -239,7 +242,9 @@ class SiteCluster(ExitStack):
                     return _list(self._jobs.values(), query["labelSelector"])
                 case "GET", ["pods"]:
                     return _list([pod.document() for pod in self._pods.values()], query["labelSelector"])
-                case "GET", ["events" | "networkpolicies"]:
+                case "GET", ["networkpolicies"]:
+                    return 200, json.dumps({"items": [NO_EGRESS]})
+                case "GET", ["events"]:
                     return 200, json.dumps({"items": []})
                 case "GET", ["jobs", name] if name in self._jobs:
                     return 200, json.dumps(self._jobs[name])
@@ -334,6 +339,8 @@ class SiteCluster(ExitStack):
             return
         if pod.killed_at:
             del self._pods[pod.name]
+            for volume in pod.spec["volumes"]:
+                shutil.rmtree(pod.folder / volume["name"], ignore_errors=True)  # it may never have started
         elif "podIP" not in pod.status:
             self._schedule(pod)
         elif not pod.has_finished:

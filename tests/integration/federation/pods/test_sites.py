@@ -27,7 +27,7 @@ def test_a_site_frees_its_gpu_between_its_turns(tmp_path, in_processes, kind):
         run = heart.approved(job(kind, "turns"))
         for number, gate in enumerate(gates, 1):
             gate.reached()
-            run.wait_until(lambda number=number: has_trained(heart.agents["north"], number), "north's training")
+            run.wait_until(lambda number=number: has_trained(north, number), "north's training")
             run.wait_until(lambda: not north.leftovers(), "the end of north's pod")
             assert (north.requested_gpus(), south.requested_gpus()) == (0, 1)
             gate.open()
@@ -38,41 +38,54 @@ def test_a_site_frees_its_gpu_between_its_turns(tmp_path, in_processes, kind):
         heart.assert_nothing_is_left()
 
 
-def has_trained(agent, number):
-    return any((line["task"], line.get("round")) == ("train", number) for line in agent.audit())
+def has_trained(cluster, number):
+    return any(f"round {number}: trained on" in pod.log("trainer") for pod in cluster.trainers())
 
 
-def test_a_site_whose_pods_have_a_network_refuses_before_the_code_starts(tmp_path):
+def test_a_site_whose_pods_have_a_network_starts_no_code_until_it_waives_isolation(tmp_path, in_processes):
     with federation(tmp_path, PODS | {"north": {"waivesIsolation": False}}) as heart:
         cluster = heart.clusters["north"]
         run = heart.approved(job("script", "open"))
 
-        assert run.finish() != 0
-        message = run.folder.status().message
-        assert "north" in message
-        assert "does not cut training pods off from the network" in message
+        wait_for_reason(run, "north: refused (pods: the site's cluster does not cut training pods off from the network")
+        run.wait_until(lambda: not cluster.leftovers(), "the end of north's pod")
+        assert "still reaches the listener" in heart.agents["north"].log()
         assert {container for _, container, _ in cluster.started} == {"listener", "probe"}
         assert "north" not in (tmp_path / "imports").read_text()
+
+        heart.restart("north", {"waivesIsolation": True})
+        assert outcome(heart, run) == in_processes["script"]
         heart.assert_nothing_is_left()
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_site_moves_to_pods_and_back_in_the_middle_of_a_job(tmp_path, in_processes, kind):
+def test_a_site_moves_to_pods_in_the_middle_of_a_job(tmp_path, in_processes, kind):
     with federation(tmp_path, PROCESSES) as heart:
         north = heart.agents["north"]
         key = (north.state / "party.key").read_bytes()
-        gates = [Gate(heart, "north", f"training-{number}") for number in (2, 3)]
-        run = heart.approved(job(kind, "moving"))
-        for gate, settings in zip(gates, ({}, None), strict=True):
+        with Gate(heart, "north", "training-2") as gate:
+            run = heart.approved(job(kind, "moving"))
             gate.reached()
             audit = north.audit()
-            heart.restart("north", settings)
-            gate.open()
-            assert north.audit()[: len(audit)] == audit
+            heart.restart("north", {})
 
         assert outcome(heart, run) == in_processes[kind]
         assert len(heart.clusters["north"].trainers()) == 1
         assert (north.state / "party.key").read_bytes() == key
+        assert north.audit()[: len(audit)] == audit
+        heart.assert_nothing_is_left()
+
+
+def test_a_site_that_moves_back_to_processes_loads_no_state_that_a_pod_has_written(tmp_path):
+    with federation(tmp_path, PODS) as heart:
+        with Gate(heart, "north", "training-2") as gate:
+            run = heart.approved(job("class", "returning"))
+            gate.reached()
+            heart.restart("north", None)
+
+        heart.complete(run)
+        assert "north trained round 2 without the state of earlier rounds" in run.output
+        heart.assert_nothing_is_left()
 
 
 def test_a_site_that_has_moved_to_pods_keeps_its_history_of_rows(tmp_path):
@@ -85,8 +98,8 @@ def test_a_site_that_has_moved_to_pods_keeps_its_history_of_rows(tmp_path):
 
         north.file.write_text("".join(north.file.read_text().splitlines(keepends=True)[:-1]))
         run = heart.run(training("one-row-fewer"))
-        assert run.finish() != 0
-        assert "allowSimilarRows" in run.output
+        wait_for_reason(run, "north", "allowSimilarRows")
+        heart.command("stop", "runs/one-row-fewer", check=False)
         heart.assert_nothing_is_left()
 
 
