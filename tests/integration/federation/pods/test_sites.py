@@ -42,6 +42,12 @@ def has_trained(cluster, number):
     return any(f"round {number}: trained on" in pod.log("trainer") for pod in cluster.trainers())
 
 
+def approve_again(heart, run, name):
+    wait_for_reason(run, "north", "less isolation than at its approval")
+    heart.agents["north"].command("show", name)
+    heart.agents["north"].command("approve", name)
+
+
 def test_a_site_whose_pods_have_a_network_starts_no_code_until_it_waives_isolation(tmp_path, in_processes):
     with federation(tmp_path, PODS | {"north": {"waivesIsolation": False}}) as heart:
         cluster = heart.clusters["north"]
@@ -54,6 +60,7 @@ def test_a_site_whose_pods_have_a_network_starts_no_code_until_it_waives_isolati
         assert "north" not in (tmp_path / "imports").read_text()
 
         heart.restart("north", {"waivesIsolation": True})
+        approve_again(heart, run, "open")
         assert outcome(heart, run) == in_processes["script"]
         heart.assert_nothing_is_left()
 
@@ -83,6 +90,7 @@ def test_a_site_that_moves_back_to_processes_loads_no_state_that_a_pod_has_writt
             gate.reached()
             heart.restart("north", None)
 
+        approve_again(heart, run, "returning")
         heart.complete(run)
         assert "north trained round 2 without the state of earlier rounds" in run.output
         heart.assert_nothing_is_left()
