@@ -1,5 +1,7 @@
 """Sites with other settings: a pod for each turn, no waiver of isolation, a move to pods, and an older agent."""
 
+import json
+
 import pytest
 
 from tests.integration.federation.jobs import training
@@ -111,6 +113,20 @@ def test_a_site_that_has_moved_to_pods_keeps_its_history_of_rows(tmp_path):
         heart.assert_nothing_is_left()
 
 
+def test_a_site_keeps_the_same_comparison_with_training_alone_in_pods(tmp_path):
+    with federation(tmp_path, PROCESSES) as heart:
+        comparisons = []
+        for name, settings in (("process", None), ("pod", {"idleSeconds": 0})):
+            heart.restart("north", settings)
+            heart.complete(heart.run(training(name, training={"learningRate": 0.05, "localBaseline": True})))
+            found = json.loads(heart.agents["north"].command("compare", name, "-o", "json").stdout)
+            comparisons.append({key: found[key] for key in ("digest", "roundsAlone", "metrics", "roc", "history")})
+
+        assert heart.clusters["north"].trainers()
+        assert comparisons[0] == comparisons[1]
+        assert comparisons[0]["roundsAlone"] == 3
+
+
 def test_an_agent_of_0_4_0_takes_part_unless_the_job_names_gpus_or_an_image(tmp_path, in_processes):
     allowing = {"images": [IMAGE]}
     pods = PODS | {"north": allowing, "south": allowing}
@@ -122,6 +138,6 @@ def test_an_agent_of_0_4_0_takes_part_unless_the_job_names_gpus_or_an_image(tmp_
 
         for field, value in {"gpus": 1, "image": IMAGE}.items():
             run = heart.run(job("script", field, group={field: value}))
-            print(wait_for_reason(run, f"east: refused ({field}", "may have to upgrade"))
+            wait_for_reason(run, "east: refused", f"{field} is not known", "upgrade fedjob at the site")
             heart.command("stop", f"runs/{field}")
         heart.assert_nothing_is_left()
