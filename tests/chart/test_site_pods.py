@@ -134,7 +134,7 @@ def test_a_namespaces_administrator_can_install_but_only_once(api_server, namesp
     claim = api_server.request("GET", path("persistentvolumeclaims", namespace, "agent-state")).ok()
     assert "deletionTimestamp" not in claim["metadata"]
     assert api_server.request("GET", path("networkpolicies", namespace, "training")).status == 200
-    helm.install("site", namespace, chart=SITE_CHART, **SITE)
+    helm.install("site", namespace, chart=SITE_CHART)  # the kept claim has the site's key and policy
 
 
 def test_a_running_agents_draft_is_not_changed(site):

@@ -121,13 +121,15 @@ securityContext:
 {{- define "site.arguments" -}}
 {{- $values := .Values -}}
 {{- $hasInvitation := or $values.invitation $values.invitationSecret -}}
+{{- $keptClaim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "agent-state" -}}
+{{- $mayHaveJoined := or $values.state.existingClaim .Release.IsUpgrade $keptClaim -}}
 {{- if and $values.invitation $values.invitationSecret -}}
 {{- fail "invitation and invitationSecret are both set; remove one" -}}
-{{- else if not (or $hasInvitation $values.state.existingClaim .Release.IsUpgrade) -}}
+{{- else if not (or $hasInvitation $mayHaveJoined) -}}
 {{- fail "a new site needs its invitation; add --set-file invitation=FILE, or set invitationSecret" -}}
 {{- else if and $values.policy (or $values.data $values.bases $values.code) -}}
 {{- fail "data, bases and code draft a policy, but policy is a whole one; write them into it" -}}
-{{- else if not (or $values.policy $values.data $values.joinArgs $values.state.existingClaim .Release.IsUpgrade) -}}
+{{- else if not (or $values.policy $values.data $values.joinArgs $mayHaveJoined) -}}
 {{- fail "a new site needs data to offer; add --set data.NAME=PATH, or --set-file policy=FILE" -}}
 {{- end -}}
 {{- $arguments := list "join" -}}

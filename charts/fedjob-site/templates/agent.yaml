@@ -7,7 +7,7 @@ metadata:
 spec:
   replicas: 1
   strategy: {type: Recreate}  # a site has one agent at a time
-  minReadySeconds: 10  # an agent that cannot join exits, which `helm --wait` should notice
+  minReadySeconds: 10  # an agent with wrong settings exits, which `helm --wait` should notice
   selector:
     matchLabels: {fedjob.dev/site-role: agent}
   template:
@@ -34,6 +34,11 @@ spec:
         - {{ toJson . }}
         {{- end }}
         resources: {{ default dict .Values.agent.resources | toJson }}
+        startupProbe:  # the site has joined, and so has its policy
+          exec: {command: [test, -e, /state/site/_federation/site.json]}
+          periodSeconds: 2
+          timeoutSeconds: 10
+          failureThreshold: 1800
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - {name: state, mountPath: /state}

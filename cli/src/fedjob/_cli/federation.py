@@ -50,7 +50,7 @@ def invite(name: str, sites: Sequence[str], out: Path, cluster: Cluster | None) 
         "Send each site its own file by a channel that you trust, such as encrypted mail: anyone who has it can join",
         f"as that site. It works once, until {_cell(written[0].expires_at)}. The site then runs, with its own table:",
         f"  fedjob-client join {written[0].file.name} --data NAME=FILE",
-        "Tell all sites the same NAME, such as patients.",
+        "Tell all sites the same NAME, such as patients. A site on Kubernetes installs the chart fedjob-site instead.",
     )
 
 

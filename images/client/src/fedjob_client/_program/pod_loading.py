@@ -2,6 +2,7 @@
 
 import os
 from functools import partial
+from typing import cast
 
 import yaml
 from typing_extensions import override
@@ -91,4 +92,4 @@ class _MemberLoader(JobLoader):
     def _new_trainer(
         self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
     ) -> Trainer:
-        return StandIn(self._pod, context)
+        return cast("Trainer", StandIn(self._pod, context))  # evaluation and prediction are optional
