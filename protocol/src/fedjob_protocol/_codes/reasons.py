@@ -483,7 +483,8 @@ class Reason(StrEnum):
         "A trainer raised an exception.",
         (
             "Correct your code: the message has file and line, `fedjob logs NAME` the traceback. On a cluster the "
-            "round is repeated with a new trainer; the job fails after `maxAttempts` exceptions."
+            "round is repeated with a new trainer; the job fails after `maxAttempts` exceptions. A member's "
+            "traceback stays at its site, so ask the site for its log."
         ),
         Trait.ACTIONABLE | Trait.PERMANENT | Trait.RAISED | Trait.NAMES_CAUSE | Trait.REPORTED,
     )

@@ -67,3 +67,18 @@ def test_a_job_with_an_image_names_each_reason_in_turn(tmp_path, in_processes):
         assert outcome(heart, run) == in_processes["script"]
         assert [pod.containers[-1]["image"] for pod in cluster.trainers()] == [IMAGE]
         heart.assert_nothing_is_left()
+
+
+def test_an_idle_pod_gives_its_gpu_to_a_waiting_job(heart, in_processes):
+    north = heart.clusters["north"]
+    with Gate(heart, "east", "training-2") as gate:
+        first = heart.approved(job("script", "first"))
+        gate.reached()
+        pods_before = len(north.trainers())
+        second = heart.approved(job("class", "second"))
+        second.wait_until(lambda: len(north.trainers()) > pods_before, "a pod of the second job")
+
+    assert outcome(heart, first) == in_processes["script"]
+    assert outcome(heart, second) == in_processes["class"]
+    assert north.most_gpus == 1
+    heart.assert_nothing_is_left()

@@ -17,7 +17,7 @@ from fedjob_protocol._codes.reasons import Reason
 
 UNKNOWN_SETTING: Final = "UnknownSetting"
 """The type of the failure of an image whose fedjob is older than the job needs."""
-SEE_LOG: Final = "the site's log of the job has the details"
+SEE_LOG: Final = "the job's member.log at the site has the details"
 _OF_TRAINERS: Final = frozenset(
     {
         Reason.ARCHITECTURE_MISMATCH,

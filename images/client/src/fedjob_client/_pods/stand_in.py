@@ -4,7 +4,7 @@ Routes, guards and the audit log inspect a job's trainer. They get these objects
 table, images or texts, the member wraps them as usual, so the survey and the site's rules on rows stay with it.
 """
 
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 from typing_extensions import override
 
@@ -14,8 +14,6 @@ from fedjob_client._pods.training_pod import TrainingPod
 from fedjob_client.trainer import ClientContext, Params, TrainConfig
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._records.model_signature import Meaning
-
-_ONLY_IN_POD: Final = "the trainer of this job runs only in its training pod"
 
 
 class StandIn:
@@ -47,11 +45,11 @@ class StandIn:
 
     def init(self, seed: int) -> NoReturn:
         """Refuse, since only the pod computes."""
-        raise RuntimeError(_ONLY_IN_POD)
+        raise NotImplementedError
 
     def train(self, params: Params, config: TrainConfig) -> NoReturn:
         """Refuse, since only the pod computes."""
-        raise RuntimeError(_ONLY_IN_POD)
+        raise NotImplementedError
 
 
 class ToldMeaning(MeaningTracker):

@@ -19,7 +19,7 @@ from fedjob_client._pods.messages import Facts, Load, Outcome, Step
 from fedjob_client._pods.state import StoredState
 from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
-from fedjob_client._policy.member_wait import MemberWait, store_wait
+from fedjob_client._policy.member_wait import MemberWait, is_room_wanted, store_wait
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import Cancelled, RefusedError
 from fedjob_protocol._federation.jobs import JobFile, PodWait
@@ -29,6 +29,9 @@ MAX_CRASHES: Final = 3
 USUAL_START_SECONDS: Final = 20.0
 LONGEST_LOAD_SECONDS: Final = 900.0
 """After this time, loading no longer counts as waiting, so that the job's deadlines end a trainer that hangs."""
+YIELD_SECONDS: Final = 15.0
+"""A pod that was idle for so long gives way to a waiting job. Or two jobs could each hold one of two sites for ever."""
+_LOADING: Final = "it loads the job's code and data, without a network; `kubectl logs` of the pod shows how far it is"
 
 Result = TypeVar("Result")
 
@@ -54,6 +57,7 @@ class TrainingPod:
         self._wait: MemberWait | None = None
         self._loading_since: float | None = None
         self._started_at = 0.0
+        self._idle_since = 0.0
         self._store_wait(None)  # an earlier member may have left one
 
     def load(self, request: Load, state: StoredState) -> None:
@@ -77,7 +81,7 @@ class TrainingPod:
     def release(self) -> None:
         """Delete the pod as soon as it has no work. This does not block."""
         self._is_released = True
-        self._end_after(0)
+        self._check_after(0)
 
     def close(self) -> None:
         """Stop any work, and delete the pod."""
@@ -95,15 +99,15 @@ class TrainingPod:
 
     def _with_pod(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
         with self._lock:
-            self._end_after(None)
+            self._check_after(None)
             self._is_released = False
             try:
                 return self._until_answered(ask, call)
             finally:
                 self._loading_since = None
                 self._tell(None)
-                idle_seconds = None if self.facts.holds_state else self._idle_seconds
-                self._end_after(0 if self._is_released else idle_seconds)
+                self._idle_since = time.monotonic()
+                self._check_after(0 if self._is_released else self._seconds_to_check())
 
     def _until_answered(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
         crashes = 0
@@ -178,7 +182,8 @@ class TrainingPod:
     def _slow_start(self) -> MemberWait | None:
         """Return the wait of a pod that nothing holds up. Once it has had to wait, it does so until it is ready."""
         is_slow = self._wait is not None or time.monotonic() - self._started_at > USUAL_START_SECONDS
-        return MemberWait(cause=PodWait.START) if is_slow else None
+        detail = "" if self._loading_since is None else _LOADING
+        return MemberWait(cause=PodWait.START, detail=detail) if is_slow else None
 
     def _tell(self, wait: MemberWait | None) -> None:
         if wait != self._wait:
@@ -189,8 +194,17 @@ class TrainingPod:
         with suppress(OSError):  # the job then only lacks the reason
             store_wait(self._mandate.folder, wait)
 
-    def _end_after(self, seconds: float | None) -> None:
-        """Replace the timer that deletes an idle pod."""
+    def _seconds_to_check(self) -> float | None:
+        """Return when to look at the idle pod again; ``None`` if it has to stay."""
+        if self.facts.holds_state:
+            return None
+        if self._idle_seconds is None:
+            return YIELD_SECONDS
+        seconds_left = self._idle_since + self._idle_seconds - time.monotonic()
+        return min(max(seconds_left, 0), YIELD_SECONDS)
+
+    def _check_after(self, seconds: float | None) -> None:
+        """Replace the timer that may delete an idle pod."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None
@@ -201,8 +215,15 @@ class TrainingPod:
 
     def _end_idle(self) -> None:
         with self._lock:
-            if self._timer is threading.current_thread():  # otherwise a step has come meanwhile
+            if self._timer is not threading.current_thread():  # a step has come meanwhile
+                return
+            seconds = self._seconds_to_check()
+            if self._is_released or self._is_closed or seconds == 0 or is_room_wanted(self._mandate.folder):
                 self._end()
+            else:
+                self._check_after(seconds)
+                if self._is_released:  # `release` takes no lock, so its timer may just have been replaced
+                    self._end()
 
     def _end(self) -> None:
         if self._conversation is not None:

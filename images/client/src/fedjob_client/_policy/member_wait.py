@@ -9,6 +9,7 @@ from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer, Line
 
 WAIT_FILE: Final = "waiting.json"
+_FOR_ROOM: Final = frozenset({PodWait.QUEUE, PodWait.GPU, PodWait.NODE})
 _AWAITED: Final = {
     PodWait.QUEUE: "waits in the site's queue",
     PodWait.GPU: "waits for a GPU",
@@ -38,6 +39,12 @@ def read_wait(job_folder: Path) -> MemberWait | None:
         return MemberWait.model_validate_json(retry_while_busy((job_folder / WAIT_FILE).read_bytes))
     except (OSError, ValueError):
         return None
+
+
+def is_room_wanted(job_folder: Path) -> bool:
+    """Return whether another job of the site waits for something that this job's pod may hold."""
+    others = [file.parent for file in job_folder.parent.glob(f"*/{WAIT_FILE}") if file.parent != job_folder]
+    return any(wait and wait.cause in _FOR_ROOM for wait in map(read_wait, others))
 
 
 def store_wait(job_folder: Path, wait: MemberWait | None) -> None:

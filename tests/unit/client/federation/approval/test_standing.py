@@ -334,3 +334,14 @@ def test_an_approval_ends_when_the_site_isolates_the_job_less(site, monkeypatch,
     assert site.answer() == "Approved"
     monkeypatch.delenv(PODS_VARIABLE)
     assert site.answer() == weaker
+
+
+def test_a_short_start_of_an_id_approves_only_a_job_that_was_shown(site):
+    site.announce(a_job())
+    short = site.notice.uid[:2]
+    with pytest.raises(SettingsError, match="no job is named"):
+        site.review.approve(short)
+    assert site.answer().startswith("AwaitingApproval")
+    site.show()
+    site.review.approve(short)
+    assert site.answer() == "Approved"

@@ -14,7 +14,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, Final
 
 from fedjob_client._federation.approval import standing_review
 from fedjob_client._federation.approval.assessment import AWAITS_HUB, Assessment, assess, if_approved
@@ -54,6 +54,8 @@ from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._runtime.process import utc_now
+
+_LISTED_ID_LENGTH: Final = 8
 
 
 class Review:
@@ -291,6 +293,9 @@ class Review:
             raise SettingsError(f"the analysis has changed since it was last shown; {remedy}")
         elif shown and shown.columns not in (None, mandate.columns):
             raise SettingsError(f"the offered columns have changed since the job was last shown; {remedy}")
+        elif shown is None and typed not in (notice.name, notice.uid) and len(typed) < _LISTED_ID_LENGTH:
+            # It may be the name of a job that has not arrived yet.
+            raise SettingsError(f"no job is named {quote(typed)}, but the id of another one begins so; {remedy}")
         elif shown is None and self._replaces_shown({typed, notice.name}):
             raise SettingsError(f"the job that was shown under this name has been replaced by another; {remedy}")
 

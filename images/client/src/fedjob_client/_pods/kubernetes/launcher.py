@@ -68,7 +68,7 @@ NO_PROGRAM: Final = (
     "its image needs `python` with fedjob-client 0.5.0 or later, and the site's log has its output"
 )
 NO_MEMORY: Final = "pods: the training pod runs out of memory as it starts; the site has to give it more"
-_NO_LISTENER: Final = MemberWait(cause=PodWait.START, detail="the pod of the Deployment listener does not answer")
+_NO_LISTENER: Final = MemberWait(cause=PodWait.START, detail="it waits for an answer of the Deployment listener")
 _NO_GPUS: Final = MemberWait(cause=PodWait.QUEUE, detail="other jobs use the GPUs that maxGpus allows")
 _FINAL_STATUSES: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
 
@@ -189,6 +189,8 @@ class JobLauncher:
         phases = {pod.get("status", {}).get("phase") for pod in self._api.find("pods", labelSelector=selector)}
         if phases - {"Succeeded", "Failed"} and time.monotonic() < start.not_before + RELEASE_SECONDS:
             return None
+        if not self._has_gpus(start):
+            return _NO_GPUS
         if not self._settings.waives_isolation and self._listener() is None:  # the pod would hold its GPUs in vain
             return _NO_LISTENER
         wanted = training_job(start.name, self._order, self._settings, self._agent, is_pinned=self._is_pinned())
