@@ -9,7 +9,7 @@ from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_time import Activity
 from fedjob_operator._core.state.conditions import is_finished
-from fedjob_operator._core.steps.head_start import trace_of_dropped_round
+from fedjob_operator._core.state.dropped_round import trace_of_dropped_round
 from fedjob_operator._core.steps.hosts import has_hosts
 
 BUSY_ENOUGH: Final = 0.9

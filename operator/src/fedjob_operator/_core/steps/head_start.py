@@ -14,21 +14,18 @@ a held round counts before its intent is stored, so a head start needs no write 
 from dataclasses import replace
 from typing import Final
 
-from fedjob_operator._api.resolve import client_privacy, evaluates_apart, traits
+from fedjob_operator._api.resolve import evaluates_apart, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import IntentState
-from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.state.dropped_round import trace_of_dropped_round
 from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.intents import intend
 from fedjob_operator._core.steps.stopping import completion
-from fedjob_protocol.aggregator_api import Notice, RoundRecord
+from fedjob_protocol.aggregator_api import RoundRecord
 
 _CANNOT_HOLD: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 """Versions of the aggregator that a job may have kept through an upgrade of the operator."""
-_CANNOT_REPEAT: Final = frozenset({Notice.STATE_NOT_STORABLE, Notice.SCHEDULE_NOT_KEPT})
-"""Warnings that a client cannot undo a training."""
 
 
 def head_start(context: Context, record: RoundRecord) -> Context | None:
@@ -80,16 +77,3 @@ def _may_be_dropped(context: Context) -> bool:
     """Return whether the evaluation may end the job, or send it back to the best model."""
     is_first = not context.status.metrics  # it may show that the evaluator's classes differ from the clients'
     return context.spec.objective is not None or is_first
-
-
-def trace_of_dropped_round(job: FederatedJob) -> str | None:
-    """Return the part of a job in which a dropped training would leave a trace; ``None`` if it has none."""
-    spec = job.spec
-    if has_external(job):  # its update would have left a site
-        return "external clients"
-    if client_privacy(spec) is not None:  # it would have bound a party to its input, or spent budget
-        return "secure aggregation or differential privacy"
-    if spec.model.exclude or spec.training.local_baseline:  # they would be a round ahead
-        return "models that stay at the clients"
-    reasons = (warning.reason for warning in job.status.warnings or () if warning.reason in _CANNOT_REPEAT)
-    return next((f"the warning {reason}" for reason in reasons), None)

@@ -1,0 +1,24 @@
+"""Tell whether a job could drop a round that its clients have trained already, without a trace."""
+
+from typing import Final
+
+from fedjob_operator._api.resolve import client_privacy
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import has_external
+from fedjob_protocol.aggregator_api import Notice
+
+_CANNOT_REPEAT: Final = frozenset({Notice.STATE_NOT_STORABLE, Notice.SCHEDULE_NOT_KEPT})
+"""Warnings that a client cannot undo a training."""
+
+
+def trace_of_dropped_round(job: FederatedJob) -> str | None:
+    """Return the part of a job in which a dropped training would leave a trace; ``None`` if it has none."""
+    spec = job.spec
+    if has_external(job):  # its update would have left a site
+        return "external clients"
+    if client_privacy(spec) is not None:  # it would have bound a party to its input, or spent budget
+        return "secure aggregation or differential privacy"
+    if spec.model.exclude or spec.training.local_baseline:  # they would be a round ahead
+        return "models that stay at the clients"
+    reasons = (warning.reason for warning in job.status.warnings or () if warning.reason in _CANNOT_REPEAT)
+    return next((f"the warning {reason}" for reason in reasons), None)
