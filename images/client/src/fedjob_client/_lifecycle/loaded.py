@@ -10,10 +10,8 @@ model that the client trains alone. The *survey* compares the sites' columns bef
 import gc
 import os
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from fedjob_client._differential.budget import Receipt
-from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._files.folders import end_turn, switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
@@ -35,6 +33,10 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._statistics.interface import Screener
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
+
+if TYPE_CHECKING:  # they load cryptography, which a survey does not need
+    from fedjob_client._differential.budget import Receipt
+    from fedjob_client._differential.mechanism import Mechanism
 
 Result = TypeVar("Result")
 

@@ -218,12 +218,10 @@ class TrainingPod:
             if self._timer is not threading.current_thread():  # a step has come meanwhile
                 return
             seconds = self._seconds_to_check()
-            if self._is_released or self._is_closed or seconds == 0 or is_room_wanted(self._mandate.folder):
+            is_due = self._is_closed or seconds == 0 or is_room_wanted(self._mandate.folder)
+            self._check_after(None if is_due else seconds)
+            if is_due or self._is_released:  # only now, since `release` takes no lock, and its timer may be replaced
                 self._end()
-            else:
-                self._check_after(seconds)
-                if self._is_released:  # `release` takes no lock, so its timer may just have been replaced
-                    self._end()
 
     def _end(self) -> None:
         if self._conversation is not None:
