@@ -22,7 +22,7 @@ import numpy as np
 import torch
 
 from fedjob_client import script
-from fedjob_client._library_seeds import seed_libraries
+from fedjob_client._reproducibility.library_seeds import seed_libraries
 from fedjob_client.data.dataset import seed_everything
 from fedjob_protocol._numerics.seeds import training_seed
 

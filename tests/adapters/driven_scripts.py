@@ -6,10 +6,10 @@ from contextlib import ExitStack, closing, suppress
 
 import pytest
 
-from fedjob_client import _library_seeds
+from fedjob_client._instrumentation.step_meter import StepMeter
+from fedjob_client._reproducibility import library_seeds
 from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
-from fedjob_client._step_meter import StepMeter
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol.config import DataConfig, Device, ModelConfig
@@ -60,7 +60,7 @@ class OneClientJob:
             patch.setattr(_context, "launch", _context.launch.__wrapped__)
             patch.setattr(_session, "launch", _context.launch)
             patch.setattr(_session, "link", lambda: link)
-            patch.setattr(_library_seeds, "_seeding", None)
+            patch.setattr(library_seeds, "_seeding", None)
             script()
             pytest.fail("the script has ended by itself")
         return self

@@ -14,10 +14,11 @@ import torch
 from monai import data, transforms
 from monai.utils import get_seed, set_determinism
 
-from fedjob_client import _library_seeds, randomness
+from fedjob_client import randomness
 from fedjob_client._host.clients import HostedClients
-from fedjob_client._library_seeds import prepare_libraries, seed_libraries
 from fedjob_client._program.service import load_job
+from fedjob_client._reproducibility import library_seeds
+from fedjob_client._reproducibility.library_seeds import prepare_libraries, seed_libraries
 from fedjob_client.settings import Settings
 from tests.adapters.monai_trainers import SCAN_BYTES, Cached
 from tests.support.hosted import ROUNDS, a_host_config, hosted, state_files, trained
@@ -28,7 +29,7 @@ BASE = {"weight": np.zeros((1, 8), np.float32), "bias": np.zeros(1, np.float32)}
 
 @pytest.fixture(autouse=True)
 def _own_process(monkeypatch):
-    monkeypatch.setattr(_library_seeds, "_seeding", None)
+    monkeypatch.setattr(library_seeds, "_seeding", None)
     monkeypatch.setattr(randomness, "_marked", set())
     monkeypatch.setattr(randomness, "PRIVACY_LIBRARIES", ("noise_library",))
     yield

@@ -5,8 +5,9 @@ from functools import partial
 import pytest
 import torch
 
-from fedjob_client import _step_meter, script
-from fedjob_client._step_meter import StepMeter
+from fedjob_client import script
+from fedjob_client._instrumentation import step_meter
+from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client.trainer import TrainConfig
 from tests.adapters.driven_scripts import OneClientJob
 from tests.adapters.test_federate_lightning import fit
@@ -21,7 +22,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")  # advice about w
 def _each_loss_is_read(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("huggingface_hub.constants.HF_HUB_DISABLE_TELEMETRY", True)
-    monkeypatch.setattr(_step_meter, "LOSS_SECONDS", 0)
+    monkeypatch.setattr(step_meter, "LOSS_SECONDS", 0)
 
 
 class WithinEpochs(StepMeter):

@@ -6,7 +6,7 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
-from fedjob_client._watched import WatchedConfig, unread_training
+from fedjob_client._instrumentation.watched_settings import WatchedConfig, unread_training
 from fedjob_client.errors import NonFiniteError, SettingsError
 from fedjob_client.torch import TorchTrainer, _stepper
 from fedjob_client.trainer import TrainConfig

@@ -6,14 +6,14 @@ import pytest
 import torch
 from torch.nn import functional
 
-from fedjob_client import _nondeterminism
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client.torch import _attention, reproducible
 from tests.device.conftest import DEVICE
 
 
 @pytest.fixture(autouse=True)
 def _no_causes(monkeypatch):
-    monkeypatch.setattr(_nondeterminism, "_causes", set())
+    monkeypatch.setattr(nondeterminism, "_causes", set())
 
 
 def gradient(compute, dtype=torch.float32):
@@ -35,7 +35,7 @@ def pooling(values):
 def test_attention_repeats_its_bits(dtype):
     with reproducible():
         assert torch.equal(gradient(attention, dtype), gradient(attention, dtype))
-    assert _nondeterminism.causes() == []
+    assert nondeterminism.causes() == []
     assert not torch.are_deterministic_algorithms_enabled()
     assert torch.backends.cuda.cudnn_sdp_enabled()
 
@@ -44,7 +44,7 @@ def test_an_operation_without_a_deterministic_kernel_runs_and_is_named_although_
     warnings.simplefilter("ignore")
     with reproducible():
         assert gradient(lambda values: attention(pooling(values).repeat(1, 1, 1, 8))).any()
-    (cause,) = _nondeterminism.causes()
+    (cause,) = nondeterminism.causes()
     assert "adaptive_avg_pool2d_backward" in cause
 
 
@@ -57,14 +57,14 @@ def test_attention_is_named_in_a_version_with_other_kernels(monkeypatch):
             gradient(attention)
     finally:
         _attention._strict_kernels.cache_clear()
-    assert _nondeterminism.causes() == ["Memory Efficient attention defaults to a non-deterministic algorithm"]
+    assert nondeterminism.causes() == ["Memory Efficient attention defaults to a non-deterministic algorithm"]
 
 
 def test_settings_against_determinism_are_named(monkeypatch):
     monkeypatch.setattr(torch.backends.cudnn, "benchmark", True)
     with reproducible():
         torch.set_deterministic_debug_mode("default")
-    turned_off, timed = _nondeterminism.causes()
+    turned_off, timed = nondeterminism.causes()
     assert "algorithms off" in turned_off
     assert "cudnn.benchmark" in timed
 

@@ -2,6 +2,7 @@
 
 import errno
 import importlib
+import pickle
 import socket
 import subprocess
 import sys
@@ -20,6 +21,11 @@ def test_every_released_function_and_class_is_imported_by_its_old_path(release):
 
 def test_a_renamed_module_is_the_same_object():
     assert importlib.import_module("fedjob_client.gpu") is importlib.import_module("fedjob_client.cuda.driver")
+
+
+@pytest.mark.parametrize("name", ["_watched\nWatchedConfig", "_watched\n_WatchedData", "_library_seeds\n_Provisional"])
+def test_a_stored_trainer_finds_the_private_classes_that_it_can_hold(name):
+    assert isinstance(pickle.loads(f"cfedjob_client.{name}\n.".encode()), type)
 
 
 def test_a_file_that_an_earlier_installation_has_left_is_not_loaded(tmp_path):

@@ -6,9 +6,10 @@ import sys
 import numpy as np
 import pytest
 
-from fedjob_client import _nondeterminism, randomness
+from fedjob_client import randomness
+from fedjob_client._instrumentation.watched_settings import unread_data
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tasks.trainer_thread import Worker
-from fedjob_client._watched import unread_data
 from fedjob_client.errors import Cancelled, ClientError, DataError, SettingsError, TrainerError, end_of_traceback
 from fedjob_protocol._privacy import credentials
 from tests.support.runs import assert_gone
@@ -135,9 +136,9 @@ def test_a_server_cannot_divide_a_sites_data(start):
 
 @slow
 def test_the_client_learns_why_its_script_is_not_deterministic(start, monkeypatch):
-    monkeypatch.setattr(_nondeterminism, "_causes", set())
-    start(edited(within="sys.modules['fedjob_client._nondeterminism'].note('a kernel')")).train(1)
-    assert _nondeterminism.causes() == ["a kernel"]
+    monkeypatch.setattr(nondeterminism, "_causes", set())
+    start(edited(within="sys.modules['fedjob_client._reproducibility.nondeterminism'].note('a kernel')")).train(1)
+    assert nondeterminism.causes() == ["a kernel"]
 
 
 def test_the_script_gets_no_token(start, monkeypatch):

@@ -23,10 +23,10 @@ from filelock import FileLock, Timeout
 
 from fedjob_client._federation import commands as agent_commands
 from fedjob_client._federation.approval import commands as approval_commands
+from fedjob_client._federation.help import WITHOUT_COMMAND, group_by_task
 from fedjob_client._federation.offer import commands as offer_commands
 from fedjob_client._federation.options import named_path
 from fedjob_client._files.folders import enter_workspace
-from fedjob_client._help import WITHOUT_COMMAND, group_by_task
 from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE

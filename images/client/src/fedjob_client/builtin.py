@@ -18,6 +18,7 @@ import numpy as np
 from fedjob_client._cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.sparse import is_sparse
+from fedjob_client._instrumentation.sgd import StepSize, needs_sgd
 from fedjob_client._models.cnn import Cnn
 from fedjob_client._models.family import Family
 from fedjob_client._models.linear import Gram, LinearRegression, gram_pays
@@ -37,7 +38,6 @@ from fedjob_client._models.model import (
 from fedjob_client._models.ranking import class_metrics, class_sums, concordance_sums
 from fedjob_client._models.softmax import known_classes
 from fedjob_client._models.weighted import weighted_gradient
-from fedjob_client._sgd import StepSize, needs_sgd
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update

@@ -14,10 +14,10 @@ from typing import ClassVar, Final
 
 from typing_extensions import override
 
-from fedjob_client._full_volumes import with_full_volume
 from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._packages import OUR_PACKAGES
+from fedjob_protocol._runtime.full_volumes import with_full_volume
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 
 DOWNLOAD_ORIGINS: Final[dict[str, str]] = {}

@@ -20,7 +20,7 @@ from typing import Any, Final, cast
 import numpy as np
 
 from fedjob_client._datasets.media.examples import LazyExamples
-from fedjob_client._sgd import needs_sgd
+from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 
 from fedjob.__main__ import cli
 from fedjob._cli.commands import init_help
-from fedjob_client import _help
 from fedjob_client._command import main as client
+from fedjob_client._federation.help import TASKS as CLIENT_TASKS
 from fedjob_protocol._runtime import process
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE
 
@@ -34,9 +34,9 @@ def test_the_help_of_init_has_every_option_and_valid_examples(tmp_path, monkeypa
 
 
 def test_every_command_of_the_client_has_a_task_with_a_valid_example():
-    listed = [name for _, _, names in _help.TASKS for name in names]
+    listed = [name for _, _, names in CLIENT_TASKS for name in names]
     assert sorted(listed) == sorted(name for name in client if not name.startswith("-"))
-    for _, example, _ in _help.TASKS:
+    for _, example, _ in CLIENT_TASKS:
         client.parse_args(example, exit_on_error=False)
 
 

@@ -11,10 +11,10 @@ from unittest import mock
 import numpy as np
 import pytest
 
+from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.service import Service, load_job
-from fedjob_client._step_meter import meter_of
 from fedjob_client._tasks.delivery import outbox
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.aggregator import TransferError

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._instrumentation.watched_settings import unread_training
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.model import GradientDescent, descend
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._watched import unread_training
 from fedjob_client.builtin import _step_size
 from fedjob_client.data.dataset import random_generator
 from fedjob_client.errors import RefusedError, SettingsError

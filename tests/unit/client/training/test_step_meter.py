@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from fedjob_client import _step_meter
+from fedjob_client._instrumentation import step_meter
+from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._models.softmax import SoftmaxRegression
 from fedjob_client._scripts.step_pipe import PipedMeter, open_step_pipe, read_steps
-from fedjob_client._step_meter import StepMeter
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.trainer import TrainConfig
@@ -16,7 +16,7 @@ from tests.unit.client.builders import a_classification
 
 
 def test_a_built_in_model_tells_each_step_with_the_mean_loss_of_its_epoch(monkeypatch):
-    monkeypatch.setattr(_step_meter, "LOSS_SECONDS", 0)
+    monkeypatch.setattr(step_meter, "LOSS_SECONDS", 0)
     meter = TrainingProgress()
     told = []
     trainer = BuiltinTrainer(SoftmaxRegression(), a_classification(examples=40))
@@ -38,7 +38,7 @@ def test_a_loss_on_a_device_is_read_only_when_that_is_due(monkeypatch):
             return 6.0
 
     now = [0.0]
-    monkeypatch.setattr(_step_meter.time, "monotonic", lambda: now[0])
+    monkeypatch.setattr(step_meter.time, "monotonic", lambda: now[0])
     meter = StepMeter()
     meter.on_epoch(0, {"loss": 1.0})
     loss = OnDevice()

@@ -46,9 +46,15 @@ SPLIT: Final[dict[str, list[str]]] = {
 """The modules that still exist, each with those that have taken over some of its names."""
 
 MOVED: Final[dict[str, list[str]]] = {
+    "._help": ["._federation.help"],
+    "._keras_names": ["._reproducibility.keras_names"],
+    "._library_seeds": ["._reproducibility.library_seeds"],
     "._lifecycle._class_numbers": ["._lifecycle.class_numbers"],
     "._lifecycle.meaning": ["._lifecycle.model_signature"],
+    "._nondeterminism": ["._reproducibility.nondeterminism"],
+    "._sgd": ["._instrumentation.sgd"],
     "._vectorized": ["._vectorize.interface"],
+    "._watched": ["._instrumentation.watched_settings"],
     ".checks": ["._checks"],
     ".checks.leaks": ["._checks.leaks"],
     ".checks.ledgers": ["._checks.ledgers"],

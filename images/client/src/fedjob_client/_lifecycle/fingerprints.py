@@ -26,9 +26,9 @@ import numpy as np
 import xxhash
 
 from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._lifecycle.attributes import Attributes
 from fedjob_client._lifecycle.parts import LARGE_BYTES, Part, parts_of
-from fedjob_client._watched import reads_of
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.trainer import ClientContext, TrainConfig
 from fedjob_protocol.config import DataConfig, PartitionConfig

@@ -18,11 +18,11 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from fedjob_client._keras_names import KERAS_GLOBALS, layer_numbers, restart_numbering, start_numbering
-from fedjob_client._library_seeds import Seeding
 from fedjob_client._lifecycle.devices import is_gpu
 from fedjob_client._lifecycle.state_files import Step, is_training
 from fedjob_client._lifecycle.transforms import Transforms, seeding_transforms
+from fedjob_client._reproducibility.keras_names import KERAS_GLOBALS, layer_numbers, restart_numbering, start_numbering
+from fedjob_client._reproducibility.library_seeds import Seeding
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, _once_private, _scrambled, privacy_source
 

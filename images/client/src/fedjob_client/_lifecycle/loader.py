@@ -27,6 +27,7 @@ from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.shared import Results, SharedData
 from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client._files.folders import switch_client
+from fedjob_client._instrumentation.watched_settings import watched_data
 from fedjob_client._lifecycle.base_cache import BaseCache
 from fedjob_client._lifecycle.generators import AfterImport, FirstStates
 from fedjob_client._lifecycle.identity import hosting_problem, identity_reads
@@ -50,7 +51,6 @@ from fedjob_client._training.baseline_files import ALONE
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
 from fedjob_client._training.training import announced_examples
-from fedjob_client._watched import watched_data
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer

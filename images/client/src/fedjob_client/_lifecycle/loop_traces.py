@@ -10,7 +10,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_client._library_seeds import _instances
+from fedjob_client._reproducibility.library_seeds import _instances
 from fedjob_client._training.torch_lookup import is_torch_trainer
 
 _PREPARED: Final = "_is_accelerate_prepared"

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from fedjob_client._library_seeds import Seeding, make_secret, using
+from fedjob_client._reproducibility.library_seeds import Seeding, make_secret, using
 from fedjob_client.randomness import _once_private
 
 Reference: TypeAlias = Callable[[], Any]

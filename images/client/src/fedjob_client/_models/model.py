@@ -20,7 +20,7 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 import numpy as np
 
 from fedjob_client._datasets.parameters import read_parameters
-from fedjob_client._step_meter import meter_of
+from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client.data.dataset import random_generator
 from fedjob_client.errors import TrainerError
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig

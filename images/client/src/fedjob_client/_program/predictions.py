@@ -16,10 +16,10 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client._datasets.media.pictures import WRITING, parse_size, read_pictures
-from fedjob_client._keras_names import numbered_anew
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program import examples as _examples
 from fedjob_client._program.service import Service
+from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client._tables.prediction import predict_held_out, predict_rows, read_rows
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.trainer_thread import Result

@@ -12,7 +12,7 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob_client._step_meter import StepMeter
+from fedjob_client._instrumentation.step_meter import StepMeter
 
 _RECORD: Final = struct.Struct("qqd")
 """Step, planned steps or 0, and loss or NaN. A pipe never splits so short a write."""

@@ -17,8 +17,10 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_client import _nondeterminism
 from fedjob_client._gpu import cuda_available
+from fedjob_client._instrumentation.step_meter import meter_of
+from fedjob_client._instrumentation.watched_settings import reads_of
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._scripts import shared_memory
 from fedjob_client._scripts.messages import (
     CARRIED,
@@ -32,8 +34,6 @@ from fedjob_client._scripts.messages import (
     StepResult,
 )
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
-from fedjob_client._step_meter import meter_of
-from fedjob_client._watched import reads_of
 from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError, _MisuseError, one_line
 from fedjob_client.randomness import mark_private
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Stateful, TrainConfig, Update
@@ -292,7 +292,7 @@ class ScriptTrainer(Stateful):
                 _log.warning("%s: %s", notice, detail)
                 self.noticed[notice] = detail
         for cause in observed.nondeterminism:
-            _nondeterminism.note(cause)
+            nondeterminism.note(cause)
         if observed.privacy_source:
             mark_private(observed.privacy_source)
         if self._context.column_order and observed.columns:

@@ -9,12 +9,12 @@ trainer is gone.
 from collections.abc import Callable
 from dataclasses import replace
 
+from fedjob_client._instrumentation.watched_settings import unread_data
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.reports import with_state
 from fedjob_client._training.encoding import EncodedUpdate, without_weights
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrowed
-from fedjob_client._watched import unread_data
 from fedjob_protocol._messages.report_privacy import disclosed
 from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol.training import TrainingConfig

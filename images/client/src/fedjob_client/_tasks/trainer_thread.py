@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, NoReturn, TypeVar
 
-from fedjob_client._full_volumes import with_full_volume
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client.errors import (
     Cancelled,
@@ -27,6 +26,7 @@ from fedjob_client.errors import (
 )
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._runtime.full_volumes import with_full_volume
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, leave_termination
 
 Result = TypeVar("Result")

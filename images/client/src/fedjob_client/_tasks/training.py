@@ -21,9 +21,9 @@ from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.records import NoisyTrainer, NoisyUpdate
 from fedjob_client._differential.support import check_settings, loop_for
 from fedjob_client._differential.tables import check_preparation
+from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
-from fedjob_client._sgd import needs_sgd
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.training_checks import check_training, check_training_of_table

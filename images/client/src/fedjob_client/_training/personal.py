@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias, cast
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._keras_names import numbered_anew
+from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._codes.errors import Refusal

@@ -25,11 +25,12 @@ import numpy as np
 from threadpoolctl import threadpool_info
 from typing_extensions import override
 
-from fedjob_client import _nondeterminism
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._gpu import named
-from fedjob_client._sgd import needs_sgd
-from fedjob_client._step_meter import StepMeter
+from fedjob_client._instrumentation.sgd import needs_sgd
+from fedjob_client._instrumentation.step_meter import StepMeter
+from fedjob_client._instrumentation.watched_settings import WatchedConfig, unread_training
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tables.preprocessing import continued
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
@@ -41,7 +42,6 @@ from fedjob_client._training.saved_models import in_types_of
 from fedjob_client._training.site import ClientSite, Train
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client._training.wrappers import inner_trainer, personal_of, script_of, table_of
-from fedjob_client._watched import WatchedConfig, unread_training
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import (
     ArchitectureError,
@@ -325,7 +325,7 @@ def notices_of(
     notices = []
     if is_secret:
         notices.append(Notice.SECRET_NOISE)
-    if _nondeterminism.causes():
+    if nondeterminism.causes():
         notices.append(Notice.NOT_DETERMINISTIC)
     if is_rounded:
         notices.append(Notice.ROUNDED)

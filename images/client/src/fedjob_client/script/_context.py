@@ -89,8 +89,8 @@ def context() -> ScriptContext:
 @cache
 def launch() -> "Launch":
     """Return the client's settings for this process. Those of the data note which of them are read."""
+    from fedjob_client._instrumentation.watched_settings import watched_data
     from fedjob_client._scripts.messages import Launch
-    from fedjob_client._watched import watched_data
 
     given = Launch.read(os.environ)
     client = replace(given.context, data=watched_data(given.context.data, set()))

@@ -7,9 +7,9 @@ from typing import Any, Protocol, TypeAlias
 import numpy as np
 import xxhash
 
+from fedjob_client._instrumentation.watched_settings import WatchedConfig
 from fedjob_client._scripts.messages import Change, ModelFacts, Noticed
 from fedjob_client._scripts.shared_memory import Room
-from fedjob_client._watched import WatchedConfig
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
 from fedjob_client.trainer import Array, Params, check_shapes

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import torch
 
+from fedjob_client._instrumentation.watched_settings import WatchedConfig
 from fedjob_client._scripts.messages import Change, Launch, ModelFacts, Noticed
 from fedjob_client._scripts.shared_memory import Room
-from fedjob_client._watched import WatchedConfig
 from fedjob_client.errors import ArchitectureError, TrainerError, _MisuseError
 from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish

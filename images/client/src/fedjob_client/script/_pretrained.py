@@ -7,7 +7,7 @@ import gc
 import sys
 from typing import Any, Final
 
-from fedjob_client._library_seeds import _instances
+from fedjob_client._reproducibility.library_seeds import _instances
 from fedjob_client.errors import _MisuseError
 
 PROCESSORS: Final = {

@@ -71,7 +71,7 @@ class Round(int):
         """
         self._figures = checked_figures(num_examples, {} if metrics is None else metrics)
         if self._config is not None:
-            from fedjob_client._step_meter import meter_of  # noqa: PLC0415 - as in `config`
+            from fedjob_client._instrumentation.step_meter import meter_of  # noqa: PLC0415 - as in `config`
 
             meter_of(self._config).take_metrics(self._figures.metrics)
 

@@ -15,14 +15,14 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from fedjob_client import _nondeterminism
-from fedjob_client._library_seeds import seed_libraries
+from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
+from fedjob_client._reproducibility import nondeterminism
+from fedjob_client._reproducibility.library_seeds import seed_libraries
 from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._scripts.step_pipe import PipedMeter
-from fedjob_client._watched import WatchedConfig, reads_of
 from fedjob_client.errors import _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
@@ -244,7 +244,7 @@ class _Session:
             is_on_gpu=self._model.device() != "cpu",
             gpu_problem=self._model.gpu_problem(),
             privacy_source=privacy_source(),
-            nondeterminism=_nondeterminism.causes(),
+            nondeterminism=nondeterminism.causes(),
             data_reads=frozenset(reads_of(self._client.data)),
             columns=order.found if order else None,
             numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],

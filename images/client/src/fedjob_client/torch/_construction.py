@@ -11,7 +11,7 @@ from typing import Any
 
 import torch
 
-from fedjob_client._keras_names import numbered_anew
+from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client.torch._tensors import fingerprint, tensors_of
 
 

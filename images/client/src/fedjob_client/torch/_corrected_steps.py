@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from fedjob_client._sgd import StepSize, needs_sgd
+from fedjob_client._instrumentation.sgd import StepSize, needs_sgd
 from fedjob_client.torch._tensors import from_array
 
 

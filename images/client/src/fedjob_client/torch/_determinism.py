@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import torch
 
-from fedjob_client import _nondeterminism
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client.torch._attention import deterministic_attention
 
 _ALERT: Final = re.compile(
@@ -42,9 +42,9 @@ def reproducible() -> Any:
 def _note_gpu_settings() -> None:
     """Note the user's settings that cost reproducibility, and of which PyTorch does not warn."""
     if torch.backends.cudnn.benchmark:
-        _nondeterminism.note("torch.backends.cudnn.benchmark chooses the kernels by timing them; set it to False")
+        nondeterminism.note("torch.backends.cudnn.benchmark chooses the kernels by timing them; set it to False")
     if not torch.are_deterministic_algorithms_enabled():
-        _nondeterminism.note("the trainer's code turns PyTorch's deterministic algorithms off; leave them on")
+        nondeterminism.note("the trainer's code turns PyTorch's deterministic algorithms off; leave them on")
 
 
 @contextmanager
@@ -54,7 +54,7 @@ def _noting_alerts() -> Iterator[None]:
 
     def note_or_show(message: Warning | str, *arguments: Any, **named: Any) -> None:
         if alert := _ALERT.match(str(message)):
-            _nondeterminism.note(alert.group())
+            nondeterminism.note(alert.group())
         else:
             show(message, *arguments, **named)
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import torch
 
-from fedjob_client._step_meter import StepMeter
+from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import _single_rows
 from fedjob_client.torch._batches import on_device

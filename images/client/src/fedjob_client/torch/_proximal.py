@@ -16,8 +16,8 @@ from typing import Any
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
-from fedjob_client._step_meter import meter_of
-from fedjob_client._watched import WatchedConfig as WatchedConfig  # noqa: PLC0414 - released here
+from fedjob_client._instrumentation.step_meter import meter_of
+from fedjob_client._instrumentation.watched_settings import WatchedConfig as WatchedConfig  # noqa: PLC0414 - released here
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._corrected_steps import CorrectedSteps
 from fedjob_client.trainer import TrainConfig

@@ -21,8 +21,8 @@ import torch
 
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._gpu import named
-from fedjob_client._step_meter import meter_of
-from fedjob_client._watched import WatchedConfig, reads_of
+from fedjob_client._instrumentation.step_meter import meter_of
+from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of
 from fedjob_client.data.dataset import Dataset, seed_everything
 from fedjob_client.errors import DataError, SettingsError, TrainerError
 from fedjob_client.randomness import seed_training

@@ -16,9 +16,9 @@ from typing import Any, Final
 from torch.utils.data import DataLoader
 from typing_extensions import override
 
-from fedjob_client._full_volumes import SHARED_MEMORY
 from fedjob_protocol._runtime.cgroups import memory_limits, usable_cores
 from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG
+from fedjob_protocol._runtime.full_volumes import SHARED_MEMORY
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 
 WORKERS_PER_GPU: Final = 8

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import torch
 
-from fedjob_client._sgd import StepSize, needs_sgd
+from fedjob_client._instrumentation.sgd import StepSize, needs_sgd
 from fedjob_client._vectorize.torch.layout import BlockLayout
 from fedjob_client.trainer import TrainConfig
 

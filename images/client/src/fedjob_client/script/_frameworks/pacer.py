@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from fedjob_client._step_meter import StepMeter, meter_of
+from fedjob_client._instrumentation.step_meter import StepMeter, meter_of
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._frameworks.loaders import has_fixed_order, order_epoch
 from fedjob_client.script._frameworks.schedule import Horizon

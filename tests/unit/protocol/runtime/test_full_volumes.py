@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from fedjob_client import _full_volumes
 from fedjob_client.errors import TrainerError, explained
+from fedjob_protocol._runtime import full_volumes
 
 SEGMENT = RuntimeError("unable to allocate shared memory(shm) for file </torch_7_12_0>: No space left on device (28)")
 BUS_ERROR = RuntimeError(
@@ -37,7 +37,7 @@ def no_space(*path):
 )
 def test_a_pod_names_the_volume_once(monkeypatch, error, full, beginning):
     monkeypatch.setenv("FEDJOB_POD_IPS", "10.0.0.1")
-    monkeypatch.setattr(_full_volumes, "_is_full", full.__eq__)
+    monkeypatch.setattr(full_volumes, "_is_full", full.__eq__)
     message = explained(error)
     assert message.startswith(beginning)
     assert str(error) in message
