@@ -30,24 +30,24 @@ markdown_extensions:
 nav:
 - Start:
   - Overview: index.md
-  - start/install.md
-  - start/first-study.md
-  - start/first-pytorch-job.md
   - start/first-cluster.md
-- Studies:
-  - Overview: studies/index.md
-  - studies/tables.md
-  - studies/survey.md
-  - studies/regression.md
-  - studies/formulas.md
-  - studies/survival.md
-  - studies/plans.md
-  - studies/effects.md
-  - studies/risk-models.md
-  - studies/prediction.md
-  - studies/trees.md
-  - studies/report.md
-  - studies/local-baseline.md
+  - start/install.md
+  - start/first-pytorch-job.md
+  - start/first-study.md
+- Operate:
+  - Overview: operate/index.md
+  - operate/install.md
+  - operate/code.md
+  - operate/gpus.md
+  - operate/multi-cluster.md
+  - operate/jobs.md
+  - operate/pod-templates.md
+  - operate/sizing.md
+  - operate/storage.md
+  - operate/spot-nodes.md
+  - operate/integrations.md
+  - operate/monitoring.md
+  - operate/troubleshooting.md
 - Training:
   - Overview: training/index.md
   - training/jobs.md
@@ -76,20 +76,20 @@ nav:
   - consortium/what-leaves.md
   - consortium/secure-aggregation.md
   - consortium/differential-privacy.md
-- Operate:
-  - Overview: operate/index.md
-  - operate/install.md
-  - operate/jobs.md
-  - operate/code.md
-  - operate/pod-templates.md
-  - operate/sizing.md
-  - operate/storage.md
-  - operate/spot-nodes.md
-  - operate/gpus.md
-  - operate/multi-cluster.md
-  - operate/integrations.md
-  - operate/monitoring.md
-  - operate/troubleshooting.md
+- Studies:
+  - Overview: studies/index.md
+  - studies/tables.md
+  - studies/survey.md
+  - studies/regression.md
+  - studies/formulas.md
+  - studies/survival.md
+  - studies/plans.md
+  - studies/effects.md
+  - studies/risk-models.md
+  - studies/prediction.md
+  - studies/trees.md
+  - studies/report.md
+  - studies/local-baseline.md
 - Concepts:
   - concepts/rounds.md
   - concepts/reliability.md
