@@ -65,6 +65,13 @@ Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 
 MAX_KNOWN_CLIENTS: Final = 2048
 """The most clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
+_OUTSIDE_DIGEST: Final = {
+    *("job_uid", "job_name", "project", "role", "index", "name", "group", "clients", "hosts", "stateless"),
+    *("seed", "epochs", "local_steps", "training", "group_training", "baseline", "newton", "algorithm"),
+    *("model", "model_file", "model_digest", "model_url", "max_model_bytes", "columns", "class_names"),
+    *("trainer_path", "device", "startup_seconds"),
+}
+"""The fields that may change while a member keeps its state. Taking one out would void stored states."""
 
 _IMPORTS: Final = weakref.WeakKeyDictionary[ModuleType, tuple[AfterImport, dict[str, str]]]()
 """The seeds that the import of a module has set, and the identity that it has read. A member's next job finds the
@@ -383,8 +390,7 @@ def _client_folder(root: Path, job: str, index: int) -> Path:
 
 def job_digest(config: ClientConfig) -> str:
     """Identify a member's job. The server chooses its id, and must not carry one data set's state over to another."""
-    fields = {"trainer", "args", "torchrun_processes", "data", "privacy"}
-    job = config.model_dump_json(include=fields, exclude_defaults=True)
+    job = config.model_dump_json(exclude=_OUTSIDE_DIGEST, exclude_defaults=True)
     return hashlib.sha256(job.encode()).hexdigest()
 
 

@@ -112,8 +112,9 @@ class Entry(BaseModel):
     ``study``. The group's ``epochs`` or ``localSteps`` are there, its own ``batchSize``, and under secure aggregation
     the unequal values of all groups as ``groupTraining``. An accepted job also has the site's ``file`` and
     ``baseFolder``, the fingerprints of its ``code``, and in words what it ``sends``. A table has the outcome's
-    ``design``, and in ``namedOnly`` the columns that cannot be inputs. In a person's ``decision``: the ``verdict``, and
-    the account as ``user``."""
+    ``design``, and in ``namedOnly`` the columns that cannot be inputs. Any further setting has its own name, or is in
+    ``scope`` if only the approved analysis has it. In a person's ``decision``: the ``verdict``, and the account as
+    ``user``."""
     told: dict[str, Any] | None = None
     """The content, such as the number of ``examples`` and the metrics. Updates are not copied, and ``...`` stands for
     summaries, sums and seeds. ``blank`` has the columns that the job declares, without any figure."""

@@ -6,6 +6,7 @@ that reach a client, and builds the configuration that the first client of each 
 
 import logging
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -85,7 +86,9 @@ class _External(_Part):
     project: str | None = None
 
 
-class _Group(_Part):
+class _Group(_Part, extra="allow"):
+    """A group of clients. A further field needs no line here if `ClientConfig` has it under the same name."""
+
     name: Name
     external: _External = _External()
     image: str | None = None
@@ -96,6 +99,12 @@ class _Group(_Part):
     device: Device = Device.AUTO
     data: DataOverride | None = None
     training: _GroupTraining = _GroupTraining()
+
+    def further_fields(self) -> dict[str, Any]:
+        """Return the undeclared fields that reach a client. Only a job's own pods get ``stateless``."""
+        given = self.model_extra or {}
+        fields = ClientConfig.model_fields.items()
+        return {name: given[field.alias] for name, field in fields if field.alias in given and name != "stateless"}
 
 
 class _Spec(_Part):
@@ -201,7 +210,7 @@ def _unequal_amounts(spec: _Spec) -> tuple[GroupAmount, ...] | None:
 
 def _config(spec: _Spec, group: _Group) -> ClientConfig:
     """Return the configuration of a group's first client, with placeholders for the names."""
-    data = dict(effective_data(spec.data, group.data))
+    data = dict(effective_data(spec.data, group.data)) | {"claim_name": None}  # a client gets only a path
     # With a built-in model on a table, images or texts, a group's parameters add to the job's; else they replace them.
     merges_parameters = group.trainer is None and data["name"] in (TABLE, model_traits(spec.model.name).data_set)
     if merges_parameters and group.data is not None:
@@ -209,7 +218,8 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
     if partition := data["partition"]:
         data["partition"] = {**partition.model_dump(exclude_none=True), "index": 0, "count": 1}
     training = _training_of(spec, group)
-    return ClientConfig(
+    with_further_fields = partial(ClientConfig, **group.further_fields())
+    return with_further_fields(
         job_uid="job",
         job_name="job",
         name="client",

@@ -21,6 +21,7 @@ from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client._policy.unlisted_fields import paths, unlisted_fields
 from fedjob_client._program.sends import permitted_facts
 from fedjob_client._tables.trainer import awaits_clearance
 from fedjob_client._tables.workload import trainer_part_of
@@ -38,6 +39,23 @@ from fedjob_protocol.config import ClientConfig
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100
 """Columns that every line names. A longer list is complete in ``join``, and whenever it changes."""
+_TRAINING: Final = (
+    *paths("training", "epochs", "localSteps", "batchSize", "learningRate", "seed", "proximalMu", "parameters"),
+    *paths("training", "mixedPrecision", "gradientAccumulation", "maxGradNorm", "updateType", "localBaseline"),
+    *paths("training", "vectorize", "optimizer.name", "optimizer.parameters"),
+)
+_OMITTED_OF_CONFIG: Final = (
+    *("jobUid", "jobName", "trainer", "project"),  # the line has these in another form
+    *("index", "name", "group", "device", "maxModelBytes", "trainerPath"),
+    *_TRAINING,
+)
+_OMITTED_OF_SCOPE: Final = (
+    *("config", "code", "image", "gpus"),  # the line has these in another form
+    *("sites", "minSites", "isSampled", "otherClients", "rounds", "evaluates", "initFrom"),
+    *("strategy", "weighting", "lowersLearningRate"),
+    *_TRAINING,
+)
+"""The line ``join`` has every field that these two do not list, unless it has its default."""
 
 _log = logging.getLogger(__name__)
 
@@ -47,12 +65,12 @@ def asked_subject(asked: ClientConfig) -> dict[str, Any]:
     parameters = asked.data.parameters
     outcome = parameters.get("label", parameters.get("event"))
     declared_columns = asked.privacy.columns if asked.privacy else None
-    settings = {"data", "model", "newton", "algorithm", "epochs", "local_steps", "privacy", "seed", "baseline"}
-    settings |= {"args", "torchrun_processes"}  # only a script has these
-    settings |= {"group_training"}
+    with_defaults = {"model", "data", "algorithm", "privacy", "baseline"}
     analysis: dict[str, Any] = {
         "trainer": asked.trainer or f"{BUILT_IN}{asked.model.name}",
-        **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=settings),
+        "seed": asked.seed,
+        **unlisted_fields(asked, _OMITTED_OF_CONFIG),
+        **asked.model_dump(mode="json", by_alias=True, exclude_none=True, include=with_defaults),
     }
     if asked.training:
         analysis["batchSize"] = asked.training.batch_size
@@ -159,6 +177,7 @@ class Auditor:
             self._approval = {"approved": approved.digest, **approved.model_dump(include={"code", "image", "gpus"})}
         if project:
             self._approval |= {"project": project.document.name, "researcher": project.researcher}
+        self._scope = unlisted_fields(approved, _OMITTED_OF_SCOPE) if approved else {}
         self._file = file
         self._audit_log = AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}
@@ -174,6 +193,8 @@ class Auditor:
         subject = _accepted_subject(asked, loaded)
         facts = permitted_facts(site, loaded.config)
         subject["analysis"]["sends"] = [*what_leaves(facts), *caveats(facts), *policy_of(asked).risks(asked)]
+        if self._scope:
+            subject["analysis"]["scope"] = self._scope
         self.subject = partial(_refreshed, subject, loaded)
         self._outputs = {asked.job_uid: partial(_outputs, loaded=loaded, consents=facts.consents)}
 

@@ -1,14 +1,11 @@
 """Write the first section of the consent screen, "What it computes": a job's purpose, data, columns and settings.
 
-The *analysis* is all that the job may ask of the site. A *mandate* exists only if the site's policy allows the job, and
-adds the columns that it would get here. A setting that no sentence explains is printed as JSON, so that a person
-approves nothing unseen. No file is read.
-
-A *workload* is a built-in kind of job, such as a study. ``policy_of(config)`` gives its own sentences for this screen.
+A setting that no sentence explains is printed as JSON, so that a person approves nothing unseen. No file is read.
 """
 
 import json
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.screen import literal
@@ -18,6 +15,7 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.offers import OUTCOME
 from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_client._policy.terms import site_terms
+from fedjob_client._policy.unlisted_fields import paths, unlisted_fields
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._policy.terms import SiteTerms
 from fedjob_protocol._policy.workload import policy_of
@@ -28,6 +26,28 @@ from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
+
+_WORDED_OF_SCOPE: Final = (
+    *("config", "sites", "minSites", "isSampled", "otherClients", "rounds", "evaluates", "initFrom"),
+    *("strategy", "weighting", "lowersLearningRate", "code", "image", "gpus"),
+    *paths("training", "epochs", "localSteps", "batchSize", "learningRate", "proximalMu", "parameters"),
+    *paths("training", "mixedPrecision", "gradientAccumulation", "maxGradNorm", "updateType", "localBaseline"),
+    *paths("training", "vectorize", "optimizer.name", "optimizer.parameters"),
+)
+_WORDED_OF_CONFIG: Final = (
+    *("jobUid", "jobName", "trainer", "data", "newton", "project"),
+    *paths("model", "name", "parameters", "exclude"),
+    *paths("algorithm", "name", "parameters"),
+    *paths("privacy", "columns", "secureAggregation.minParties"),
+    *paths("privacy.differential", "unit", "clipNorm", "noiseMultiplier", "delta", "maxEpsilon"),
+    *paths("groupTraining", "count", "localSteps", "epochs", "batchSize"),
+)
+_HARMLESS_OF_CONFIG: Final = (
+    *("epochs", "localSteps", "training"),  # each task is compared with the scope's own `training`
+    *("index", "name", "group", "groupTraining.first", "privacy.tls", "algorithm.traits"),
+    *paths("baseline", "hasOrigin", "ridge", "goal"),
+)
+"""The screen prints every field that these three do not list, unless it has its default."""
 
 
 def computation_lines(analysis: JobScope, policy: SitePolicy, mandate: Mandate | None) -> Iterator[str]:
@@ -184,12 +204,12 @@ def _settings(analysis: JobScope) -> dict[str, object]:
     config = analysis.config
     unexplained = policy_of(config).unexplained_parameters(config)
     workload_explains_algorithm = unexplained is not None
-    general = {"seed", "device", "max_model_bytes", "clients", "startup_seconds"}
-    if not (is_script(config.trainer) and config.traits.trains) or config.traits.fits_regression:
-        general |= {"args", "torchrun_processes"}  # only the lines on a script's training have them
+    listed = [*_WORDED_OF_CONFIG, *_HARMLESS_OF_CONFIG]
+    if is_script(config.trainer) and config.traits.trains and not config.traits.fits_regression:
+        listed += ["args", "torchrunProcesses"]  # the lines on a script's training have them
     other_settings = {
-        **config.model_dump(mode="json", by_alias=True, exclude_defaults=True, include=general),
-        **config.data.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name", "parameters"}),
+        **unlisted_fields(config, listed),
+        **unlisted_fields(config.data, ["name", "parameters"]),
         **(unexplained or {}),
     }
     return {
@@ -203,6 +223,7 @@ def _settings(analysis: JobScope) -> dict[str, object]:
         "Layers that stay at this site": config.model.exclude,
         "It begins with the existing model": analysis.init_from,
         "Other settings": other_settings,
+        "Other settings of the whole job": unlisted_fields(analysis, _WORDED_OF_SCOPE),
     }
 
 
