@@ -10,6 +10,7 @@ import sys
 import pytest
 from fedjob_protocol.threaded_server import Handler, ThreadedServer
 
+from fedjob_protocol.config import DataConfig
 from tests.released.modules import lost_names
 from tests.support.kubectl import command
 from tests.support.repository import ROOT
@@ -66,6 +67,16 @@ def test_a_command_error_prints_itself(capsys):
 
 def test_the_line_limit_of_tables_can_be_imported():
     assert importlib.import_module("fedjob_client.data.table").MAX_LINE == 1 << 20
+
+
+def test_the_released_table_reads_a_file_as_its_model_needs_it(tmp_path):
+    released = importlib.import_module("fedjob_client.tables.site_table").SiteTable
+    file = tmp_path / "rows.csv"
+    file.write_text("x,y\n" + "".join(f"{row % 7},{row % 2}\n" for row in range(40)))
+    data = DataConfig(name="table", path=str(file), parameters={"label": "y"})
+    tables = [released(data, "logistic"), released(data, model="trees")]
+    assert [table.keeps_gaps for table in tables] == [False, True]
+    assert all(isinstance(table, released) for table in tables)
 
 
 def test_a_busy_port_is_an_os_error():

@@ -8,7 +8,7 @@ For a table, the *preparation* is the encoding and scaling on which all sites ha
 
 import logging
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from types import MappingProxyType
 from typing import Any, Final
@@ -459,8 +459,5 @@ def _shape(shapes: Mapping[str, tuple[int, ...]], name: str) -> str:
     return f"{name!r} with shape {list(shapes[name])}" if name in shapes else f"no {name!r}"
 
 
-def built_in_factory(config: ClientConfig) -> TrainerFactory:
-    """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
-    from fedjob_client._compat import workloads  # noqa: PLC0415 - it imports this module
-
-    return workloads.built_in_factory(config)
+built_in_factory: Callable[[ClientConfig], TrainerFactory]
+"""A released name. The import hook for old names takes it from `fedjob_client._tables.workload`."""

@@ -13,9 +13,10 @@ from pathlib import Path
 import xxhash
 
 from fedjob_client._checks.leaks import Order, Outcome
-from fedjob_client._compat.module_state import digests_of, own_modules
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import own_modules
+from fedjob_client._lifecycle.module_state import digests_of
 from fedjob_client._training.training import delta_of, trained
 from fedjob_client.errors import explained
 from fedjob_client.settings import trial_settings

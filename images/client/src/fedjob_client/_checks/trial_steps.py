@@ -21,12 +21,13 @@ from fedjob_client._checks.pair import _update_digest
 from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._checks.script_model import check_script
 from fedjob_client._checks.script_restart import after_update
-from fedjob_client._compat.module_state import digests_of, own_modules
 from fedjob_client._datasets.partition import FewHeldOutError
 from fedjob_client._differential.records import NoisyTrainer
 from fedjob_client._differential.support import check_settings, loop_for
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.model_signature import check_adapter
+from fedjob_client._lifecycle.module_state import digests_of
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader

@@ -1,22 +1,45 @@
-"""Functions of earlier releases for Newton's method, for code that still imports them.
+"""The table and the functions for Newton's method of earlier releases, for code that still imports them.
 
-They forward to the *families*, the classes for each kind of regression, and to the site's limits on disclosure.
+The functions forward to the families of regressions, and to the site's limits on disclosure.
 """
 
 from collections.abc import Collection, Iterable
+from typing import Any
 
 import numpy as np
+from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._models.cox import CoxRegression
 from fedjob_client._models.family import Family
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.logistic import LogisticRegression
+from fedjob_client._tables import site_table
 from fedjob_client._tables.limits import REMEDY, check_limits, check_parameters
+from fedjob_client._tables.workload import trainer_part_of_model
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.trainer import Params
 from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol._tables.preparation import Preparation
+
+
+class _AnyTable(type):
+    """Lets the released class stand for the tables of all workloads."""
+
+    @override
+    def __call__(cls, *arguments: Any, **named: Any) -> Any:
+        if cls is not SiteTable:  # a user's subclass
+            return super().__call__(*arguments, **named)
+        model = arguments[1] if len(arguments) > 1 else named.get("model")
+        return trainer_part_of_model(model).table_type(*arguments, **named)
+
+    @override
+    def __instancecheck__(cls, instance: object) -> bool:
+        return type.__instancecheck__(site_table.SiteTable if cls is SiteTable else cls, instance)
+
+
+class SiteTable(site_table.SiteTable, metaclass=_AnyTable):
+    """A client's table, read as its model needs it."""
 
 
 def derivatives(train: Split, at: Array, preparation: Preparation) -> Params:

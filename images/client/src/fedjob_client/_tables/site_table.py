@@ -11,7 +11,7 @@ column's normalised name. A *small group* is a value that too few patients have 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.downloads import local_data
@@ -73,14 +73,6 @@ class SiteTable:
     """Set by a workload that declares each figure of its rounds and statistics."""
     label_guess: Literal["Site", "Survey"] | None = None
     """The source of the choice between classes and values, if neither the model nor the settings say."""
-
-    def __new__(cls, config: object = None, model: Any = None, *_more: object, **_named: object) -> "SiteTable":  # noqa: ARG004, PYI034
-        """Create the subclass that the model's workload has, if the caller has not chosen one."""
-        if cls is not SiteTable:
-            return object.__new__(cls)
-        from fedjob_client._compat.workloads import table_type_of  # noqa: PLC0415 - it imports this module
-
-        return object.__new__(table_type_of(model))
 
     def __init__(
         self, config: DataConfig, model: str | None, kinds: Wanted | None = None, shared: SharedData | None = None
