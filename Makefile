@@ -9,14 +9,18 @@ LOWEST := .cache/lowest
 WORKERS ?= $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),3,4)
 # Run tests in parallel, with work stealing. These tests must not reach your cluster.
 PYTEST := KUBECONFIG=/dev/null $(BIN)/python -m pytest --numprocesses $(WORKERS) --dist worksteal
+TWO_WORKERS := --numprocesses 2 --dist worksteal
+BY_FILE := --numprocesses 2 --dist loadfile
+PROCESS_TESTS := tests/integration tests/contract tests/released tests/portable
 # Tests start many processes that import the same modules, so always cache bytecode.
 unexport PYTHONDONTWRITEBYTECODE
+# Some parts of suites leave out their slow tests, unless they run with their suite.
 QUICK := -m "not slow"
 # One real job for each workload and each kind of upload. Fine-tuning itself needs PyTorch, so test-torch has it.
 CELL := tests/contract/test_contract.py::test_a_cell_gives_what_undisturbed_processes_give
 REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-host-plain-undisturbed Scaffold-host-plain-killed) \
   tests/integration/workloads/test_images_and_texts.py
-SUITES := test test-integration test-slow test-contract test-install test-stores test-manual test-adapters test-device test-lowest test-compile test-references test-r test-postgres test-wine test-api test-platforms test-chart e2e test-faults e2e-faults
+SUITES := test test-processes test-torch test-references test-services test-packages test-api test-kind
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script_watch torch_defaults torch_internals torch_steps torch_tensors \
   vectorized_comparison vectorized_refusals pretrained chat_tokens unusual_bases halves) \
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
@@ -38,7 +42,12 @@ TRAEFIK ?= .cache/traefik/bin/traefik
 RSCRIPT ?= .cache/r/bin/Rscript
 POSTGRES ?= .cache/postgres/bin
 WINDOWS := .cache/windows
+export KUBEBUILDER_ASSETS ?= $(CURDIR)/.cache/kubernetes/bin
+API_SERVER := $(KUBEBUILDER_ASSETS)/kube-apiserver
+export PATH := $(PATH):$(CURDIR)/.cache/kubernetes/bin
 MAMBA ?= $(shell command -v micromamba || command -v mamba || command -v conda)
+# Install from conda-forge: $(call CONDA,FOLDER) PACKAGES
+CONDA = "$(or $(MAMBA),$(error $(1) comes from conda-forge; install micromamba))" create --yes --quiet --prefix "$(abspath $(1))" --override-channels --channel conda-forge
 DOCKER ?= docker
 # A registry name that cannot exist, so that a missing image is never pulled from a third party.
 REGISTRY ?= fedjob.invalid
@@ -102,7 +111,7 @@ run: $(VENV)/.dev ## Run the operator here, against the cluster of your kubeconf
 	$(BIN)/fedjob-operator --reach api-proxy --namespace fedjob-system --host 127.0.0.1 $(ARGS)
 
 ##@ Work on it
-.PHONY: init fmt lint types test test-all test-install test-stores test-manual test-crd e2e-smoke test-unit test-integration test-simulator test-compile test-references test-r test-postgres test-wine test-platforms test-gpu test-slow test-contract test-faults soak test-api test-adapters test-device test-torch test-refusals test-lowest test-chart e2e e2e-faults generate verify docs docs-serve dist requirements bench clean
+.PHONY: init fmt lint types generate verify docs docs-serve dist requirements bench clean
 init: $(VENV)/.dev ## Set up .venv with the programs and the test and lint dependencies
 
 fmt: $(VENV)/.dev ## Format the code
@@ -117,106 +126,6 @@ lint: $(VENV)/.dev ## Lint: style, layers, shell scripts
 
 types: $(VENV)/.dev ## Check the types
 	$(BIN)/mypy
-
-test: $(VENV)/.dev ## Set everything up and run the unit tests and a few real jobs; needs no cluster
-	$(PYTEST) -m "not slow" $(REAL_JOBS) tests/unit $(ARGS)
-
-test-all: $(VENV)/.dev ## Run every suite that has not passed since its files changed (AGAIN=1: those too); ARGS=--subset samples the faults (needs the git history, and what test-api and e2e need)
-	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
-
-test-install: $(VENV)/.dev ## Install the wheel in an empty environment and run a job (all ways to install: QUICK=)
-	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)
-
-test-stores: $(VENV)/.dev $(WEED) ## Run the tests of object stores on SeaweedFS (needs micromamba or conda, or WEED=PATH)
-	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)
-
-test-manual: $(VENV)/.dev docs ## Check the manual's search, diagrams and width in a browser without a network (needs Chromium and npm)
-	$(BIN)/python -m pytest tests/manual $(ARGS)
-
-test-unit: $(VENV)/.dev ## Run the unit tests alone
-	$(PYTEST) -m "not slow" tests/unit $(ARGS)
-
-test-integration: $(VENV)/.dev ## Run real processes on loopback, the data of releases, and the GPU simulator
-	$(PYTEST) -m "not slow" tests/integration tests/contract tests/released tests/portable $(ARGS)
-	@$(MAKE) --no-print-directory test-simulator ARGS=
-
-test-simulator: $(VENV)/.dev ## Run the GPU kernel tests in Numba's CUDA simulator
-	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu $(ARGS)
-
-test-compile: $(VENV)/.dev $(COMPILERS:%=%/.installed) ## Compile the GPU kernels with CUDA 12 and 13, without a GPU (needs Linux, cc, Python up to 3.14)
-	FEDJOB_TEST_COMPILERS="$(COMPILERS)" $(BIN)/python -m pytest --numprocesses 2 tests/compile $(ARGS)
-
-test-references: $(VENV)/.dev .cache/references/.installed ## Compare epsilons with dp-accounting, and noise with OpenDP
-	FEDJOB_TEST_REFERENCES=.cache/references $(BIN)/python -m pytest tests/references $(ARGS)
-
-test-r: $(VENV)/.dev $(RSCRIPT) ## Compare random studies with R (needs micromamba or conda, or RSCRIPT=PATH)
-	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/r $(ARGS)
-
-test-postgres: $(VENV)/.dev $(POSTGRES)/initdb ## Read cohorts from a real PostgreSQL (needs micromamba or conda, or POSTGRES=FOLDER)
-	FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))" $(BIN)/python -m pytest tests/postgres $(ARGS)
-
-test-wine: $(VENV)/.dev $(WINDOWS)/.libraries ## Run a site's agent on Windows' Python (needs Wine, MinGW's binutils, micromamba and uv)
-	FEDJOB_TEST_WINDOWS="$(abspath $(WINDOWS))" $(BIN)/python -m pytest tests/wine $(ARGS)
-
-test-gpu: $(VENV)/.dev ## Run the GPU kernel tests and PyTorch's jobs on this machine's GPU, or print why they are skipped
-	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
-	$(BIN)/python -m pytest tests/gpu $(ARGS)
-	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(ADAPTERS)/.dev && \
-	  FEDJOB_TEST_DEVICE=cuda $(ADAPTERS)/bin/python -m pytest tests/device $(ARGS); fi
-
-test-slow: $(VENV)/.dev ## Run the tests that test and test-integration leave out for their time
-	$(PYTEST) -m slow tests/unit tests/integration tests/released tests/portable $(ARGS)
-
-test-refusals: $(VENV)/.dev ## Run the part of test-slow that is about what a site refuses, with a real project and the search for patients in totals
-	$(PYTEST) -m slow $(REFUSAL_TESTS) $(ARGS)
-
-test-contract: $(VENV)/.dev ## Run each algorithm in processes, on hosts and at members; masked; killed (one: ARGS="-k Scaffold")
-	$(PYTEST) tests/contract $(ARGS)
-
-test-faults: $(VENV)/.dev ## Kill everything at every step and compare with undisturbed runs (ARGS=--subset: a sample)
-	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal --ignore tests/faults/api tests/faults $(ARGS)
-	$(BIN)/python -m pytest tests/faults/api $(ARGS)
-
-soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS="--minutes 5")
-	$(BIN)/python -m tests.faults.soak $(ARGS)
-
-test-api: $(VENV)/.dev ## Run the tests on a real API server (etcd and kube-apiserver in KUBEBUILDER_ASSETS)
-	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api $(ARGS)
-
-test-platforms: $(VENV)/.dev $(TRAEFIK) ## Run the tests with Kueue and other platforms (needs Go, helm, KUBEBUILDER_ASSETS, and micromamba or TRAEFIK=PATH)
-	TRAEFIK="$(abspath $(TRAEFIK))" $(BIN)/python -m pytest tests/platforms $(ARGS)
-
-test-crd: $(VENV)/.dev ## Run the quick part of test-api: the CRD, the releases' objects, and the login beside kubectl
-	$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/api/test_crd_*.py tests/api/test_released.py \
-	  tests/api/test_login_like_kubectl.py $(ARGS)
-
-test-adapters: $(ADAPTERS)/.dev ## Run the PyTorch and Flower tests in a separate environment (5 GB; all: QUICK=)
-	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal $(QUICK) tests/adapters $(ARGS)
-
-test-torch: $(ADAPTERS)/.dev ## Run a quick set of the PyTorch tests (same environment)
-	$(ADAPTERS)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" $(TORCH_TESTS) $(FRAMEWORK_TESTS) $(ARGS)
-
-test-device: $(ADAPTERS)/.dev ## Run PyTorch's jobs on an emulated second device (same environment; needs g++; all: QUICK=)
-	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(QUICK) tests/device $(ARGS)
-
-test-lowest: $(LOWEST)/.dev ## Run jobs, readers and the quick PyTorch set on the lowest declared versions (5 GB; needs Linux and Python 3.11)
-	KUBECONFIG=/dev/null $(LOWEST)/bin/python -m pytest --numprocesses 2 --dist worksteal -m "not slow" \
-	  -W ignore::DeprecationWarning $(LOWEST_TESTS) $(TORCH_TESTS) $(ARGS)
-
-test-chart: $(VENV)/.dev ## Run the tests of the chart (needs helm; with KUBEBUILDER_ASSETS also on an API server)
-	$(BIN)/python -m pytest tests/chart $(ARGS)
-
-e2e: $(VENV)/.dev ## Run the end-to-end tests on a kind cluster (needs docker, kind, kubectl, helm)
-	$(if $(wildcard $(POSTGRES)/initdb),FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))") $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
-
-# The first test builds and loads the images, so the tag tells the second that they are on the nodes.
-e2e-smoke: $(VENV)/.dev ## Run demo-cluster and the rest of its tutorial, and kill pods of a job (same needs)
-	FEDJOB_E2E_TAG=$(or $(FEDJOB_E2E_TAG),e2e) $(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
-
-# FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
-e2e-faults: $(VENV)/.dev ## Kill programs and stop nodes of a kind cluster with two workers (same needs; an hour)
-	$(FEDJOB_E2E_WORKERS_COMMAND)
-	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
 
 generate: $(VENV)/.dev ## Regenerate the files derived from the code
 	$(BIN)/python docs/generate.py
@@ -247,6 +156,127 @@ clean: ## Remove the virtual environments and caches
 	rm -rf $(VENV) $(ADAPTERS) .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
+##@ Test it (CONTRIBUTING.md); ARGS go to pytest, and ARGS=--whole runs all cases of each matrix
+.PHONY: test test-processes test-torch test-references test-services test-packages test-api test-kind test-all test-gpu soak
+test: $(VENV)/.dev ## Needs nothing: the unit tests and a few real jobs
+	$(PYTEST) -m "not (slow or costly or public)" $(REAL_JOBS) tests/unit $(ARGS)
+
+test-processes: test-integration test-slow test-local-faults ## Needs loopback and the git history: real programs, killed ones, and the data of releases
+test-torch: test-adapters test-device ## Needs 5 GB and g++: PyTorch, Flower and an emulated GPU
+test-references: test-r test-accountant test-public ## Needs micromamba and the public data: comparisons with R, dp-accounting and OpenDP
+test-services: test-stores test-postgres test-manual ## Needs micromamba, npm and Chromium: an object store, PostgreSQL, and the manual in a browser
+test-packages: test-install test-lowest test-compile test-wine ## Needs a package index, uv and Wine: wheels, the lowest versions, CUDA's compilers, Windows' Python
+test-api: test-operator test-chart test-platforms test-api-faults ## Needs micromamba and Go: the operator, the charts and Kueue on a real API server
+test-kind: e2e e2e-faults ## Needs docker, kind, kubectl and helm: jobs on one and two clusters, with killed pods and stopped nodes
+test-torch test-references test-packages: QUICK :=
+
+test-all: $(VENV)/.dev ## Run each suite above that has not passed since its files changed (AGAIN=1: all)
+	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
+
+test-gpu: $(VENV)/.dev ## Needs a GPU: the kernels and PyTorch's jobs on it
+	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(VENV)/.cuda; fi
+	$(BIN)/python -m pytest tests/gpu $(ARGS)
+	@if $(BIN)/python -m fedjob_client._gpu; then $(MAKE) --no-print-directory $(ADAPTERS)/.dev && \
+	  FEDJOB_TEST_DEVICE=cuda $(ADAPTERS)/bin/python -m pytest tests/device $(ARGS); fi
+
+soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS="--minutes 5")
+	$(BIN)/python -m tests.faults.soak $(ARGS)
+
+# The parts of the suites.
+.PHONY: test-integration test-simulator test-slow test-local-faults test-adapters test-device test-r test-accountant test-public test-stores test-postgres test-manual test-install test-lowest test-compile test-wine test-operator test-chart test-platforms test-api-faults e2e e2e-faults
+test-integration: $(VENV)/.dev test-simulator
+	$(PYTEST) -m "costly and not (slow or public)" tests/unit $(ARGS)
+	$(PYTEST) -m "not (slow or public)" $(PROCESS_TESTS) $(ARGS)
+
+test-simulator: $(VENV)/.dev
+	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu
+
+test-slow: $(VENV)/.dev
+	$(PYTEST) -m "slow and not public" tests/unit $(PROCESS_TESTS) $(ARGS)
+
+test-local-faults: $(VENV)/.dev
+	$(BIN)/python -m pytest $(TWO_WORKERS) --ignore tests/faults/api tests/faults $(ARGS)
+
+test-adapters: $(ADAPTERS)/.dev
+	$(ADAPTERS)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) tests/adapters $(ARGS)
+
+test-device: $(ADAPTERS)/.dev
+	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(QUICK) tests/device $(ARGS)
+
+test-r: $(VENV)/.dev $(RSCRIPT)
+	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest $(BY_FILE) tests/r $(ARGS)
+
+test-accountant: $(VENV)/.dev .cache/references/.installed
+	$(BIN)/python -m pytest tests/references $(ARGS)
+
+test-public: $(VENV)/.dev
+	$(PYTEST) -m "public$(if $(QUICK), and not slow)" tests/unit/client/tables tests/integration $(ARGS)
+
+test-stores: $(VENV)/.dev $(WEED)
+	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)
+
+test-postgres: $(VENV)/.dev $(POSTGRES)/initdb
+	FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))" $(BIN)/python -m pytest tests/postgres $(ARGS)
+
+test-manual: $(VENV)/.dev docs
+	$(BIN)/python -m pytest tests/manual $(ARGS)
+
+test-install: $(VENV)/.dev
+	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)
+
+test-lowest: $(LOWEST)/.dev
+	KUBECONFIG=/dev/null $(LOWEST)/bin/python -m pytest $(TWO_WORKERS) -m "not (slow or public)" \
+	  -W ignore::DeprecationWarning $(LOWEST_TESTS) $(TORCH_TESTS) $(ARGS)
+
+test-compile: $(VENV)/.dev $(COMPILERS:%=%/.installed)
+	$(BIN)/python -m pytest --numprocesses 2 tests/compile $(ARGS)
+
+test-wine: $(VENV)/.dev $(WINDOWS)/.libraries
+	$(BIN)/python -m pytest tests/wine $(ARGS)
+
+test-operator: $(VENV)/.dev $(API_SERVER)
+	$(BIN)/python -m pytest $(BY_FILE) tests/api $(ARGS)
+
+test-chart: $(VENV)/.dev $(API_SERVER)
+	$(BIN)/python -m pytest tests/chart $(ARGS)
+
+test-platforms: $(VENV)/.dev $(API_SERVER) $(TRAEFIK)
+	TRAEFIK="$(abspath $(TRAEFIK))" $(BIN)/python -m pytest tests/platforms $(ARGS)
+
+test-api-faults: $(VENV)/.dev $(API_SERVER)
+	$(BIN)/python -m pytest tests/faults/api $(ARGS)
+
+e2e: $(VENV)/.dev $(ADAPTERS)/.dev $(WEED) $(POSTGRES)/initdb
+	WEED="$(abspath $(WEED))" FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))" $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
+
+# FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
+e2e-faults: $(VENV)/.dev
+	$(FEDJOB_E2E_WORKERS_COMMAND)
+	$(BIN)/python -m pytest tests/e2e/faults $(ARGS)
+
+# Selections from the suites. CI runs the last four for each commit.
+.PHONY: test-unit test-contract test-faults test-refusals test-torch-quick test-crd e2e-smoke
+test-unit: $(VENV)/.dev
+	$(PYTEST) -m "not (slow or public)" tests/unit $(ARGS)
+
+test-contract: $(VENV)/.dev
+	$(PYTEST) tests/contract $(ARGS)
+
+test-faults: test-local-faults test-api-faults
+
+test-refusals: $(VENV)/.dev
+	$(PYTEST) -m slow $(REFUSAL_TESTS) $(ARGS)
+
+test-torch-quick: $(ADAPTERS)/.dev
+	$(ADAPTERS)/bin/python -m pytest $(TWO_WORKERS) -m "not slow" $(TORCH_TESTS) $(FRAMEWORK_TESTS) $(ARGS)
+
+test-crd: $(VENV)/.dev $(API_SERVER)
+	$(BIN)/python -m pytest $(BY_FILE) tests/api/test_crd_*.py tests/api/test_released.py tests/api/test_login_like_kubectl.py $(ARGS)
+
+# The first test builds and loads the images, so the tag tells the second that they are on the nodes.
+e2e-smoke: $(VENV)/.dev
+	FEDJOB_E2E_TAG=$(or $(FEDJOB_E2E_TAG),e2e) $(BIN)/python -m pytest tests/e2e/test_quickstart.py tests/e2e/test_killed_pods.py $(ARGS)
+
 ##@ Release it (docs/contribute/releasing.md)
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
@@ -256,7 +286,7 @@ release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (
 	find VERSION* protocol README.md* charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist
 
-release-record: $(VENV)/.dev $(ADAPTERS)/.dev ## Record a release in tests/released: NAME=0.2.0 [COMMIT=HEAD] (needs KUBEBUILDER_ASSETS)
+release-record: $(VENV)/.dev $(ADAPTERS)/.dev $(API_SERVER) ## Record a release in tests/released: NAME=0.2.0 [COMMIT=HEAD]
 	@test -n "$(NAME)" || { echo "name the release: make release-record NAME=0.2.0"; exit 1; }
 	$(BIN)/python -m tests.released.recording $(NAME) $(or $(COMMIT),HEAD)
 
@@ -330,22 +360,21 @@ $(LOWEST)/.dev: requirements/lowest.txt $(PROJECTS)
 	$(call INSTALL,$(@D)) --no-compile --require-hashes -r $<
 	@touch $@
 
+$(CURDIR)/.cache/kubernetes/bin/kube-apiserver:
+	$(call CONDA,.cache/kubernetes) kubernetes-server=1.34 kubernetes-client=1.34 etcd kubernetes-helm=3
+
 .cache/traefik/bin/traefik:
-	@test -n "$(MAMBA)" || { echo "Traefik comes from conda-forge; install micromamba, or call make with TRAEFIK=/path/to/traefik"; exit 1; }
-	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/traefik" --override-channels --channel conda-forge traefik=3.7
+	$(call CONDA,.cache/traefik) traefik=3.7
 
 .cache/r/bin/Rscript:
-	@test -n "$(MAMBA)" || { echo "R comes from conda-forge; install micromamba, or call make with RSCRIPT=/path/to/Rscript"; exit 1; }
-	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/r" --override-channels --channel conda-forge r-base=4 \
+	$(call CONDA,.cache/r) r-base=4 \
 	  r-cmprsk r-gmm r-haven r-jsonlite r-lme4 r-marginaleffects r-mass r-mets r-numderiv r-proc r-reticulate r-sandwich r-survey r-survival
 
 .cache/postgres/bin/initdb:
-	@test -n "$(MAMBA)" || { echo "PostgreSQL comes from conda-forge; install micromamba, or call make with POSTGRES=/folder/of/initdb"; exit 1; }
-	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/.cache/postgres" --override-channels --channel conda-forge postgresql
+	$(call CONDA,.cache/postgres) postgresql
 
 $(WINDOWS)/python/python.exe:
-	@test -n "$(MAMBA)" || { echo "Windows' Python comes from conda-forge; install micromamba"; exit 1; }
-	"$(MAMBA)" create --yes --quiet --prefix "$(abspath $(@D))" --platform win-64 --override-channels --channel conda-forge python=3.12
+	$(call CONDA,$(@D)) --platform win-64 python=3.12
 	@# Wine would take lib for Lib, and Python's WMI queries do not work there.
 	rm -rf $(@D)/lib $(@D)/DLLs/_wmi.pyd
 
@@ -356,8 +385,7 @@ $(WINDOWS)/.libraries: $(WINDOWS)/python/python.exe requirements/run.txt
 	@touch $@
 
 $(SEAWEEDFS)/bin/weed:
-	@test -n "$(MAMBA)" || { echo "SeaweedFS comes from conda-forge; install micromamba, or call make with WEED=/path/to/weed"; exit 1; }
-	"$(MAMBA)" create --yes --quiet --prefix "$(CURDIR)/$(SEAWEEDFS)" --override-channels --channel conda-forge seaweedfs=4.18
+	$(call CONDA,$(SEAWEEDFS)) seaweedfs=4.18
 
 $(VENV)/.cuda: $(VENV)/.dev requirements/image-client-cuda.txt
 	$(call INSTALL,$(VENV)) --require-hashes -r requirements/image-client-cuda.txt

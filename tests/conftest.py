@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, settings
 
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 from tests.suites import COUNTS_VARIABLE, Recorder
+from tests.support import sampling
 from tests.support.forks.starts import Launcher, forking
 from tests.support.processor_time import ProcessorTime
 
@@ -37,13 +38,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--cold", action="store_true", help="start every program in a new interpreter")
     parser.addoption("--processor-time", type=int, metavar="N", help="list the N files that use the most of it")
     help_ = "write counts of fault runs by class as JSON"
-    group = parser.getgroup("faults")
-    group.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
-    group.addoption("--subset", action="store_true", help="inject faults at only a sample of the points")
+    parser.addoption("--faults-report", type=Path, metavar="PATH", help=help_)
+    parser.addoption("--whole", action="store_true", help="run all cases of each matrix, instead of a sample")
+    parser.addoption("--subset", action="store_true", help="has no effect, since a sample is the default")
+    parser.addoption("--without-public-data", action="store_true", help="skip the tests that read public data sets")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the plugins that options ask for."""
+    """Register the plugins."""
+    config.pluginmanager.register(sampling, "sampling")
     if counts_file := os.environ.get(COUNTS_VARIABLE):
         config.pluginmanager.register(Recorder(counts_file), "test-all")
     if shown_files := config.getoption("--processor-time"):
@@ -53,6 +56,12 @@ def pytest_configure(config: pytest.Config) -> None:
         from tests.faults.report import Collector  # noqa: PLC0415 - needs the programs, which few tests do
 
         config.pluginmanager.register(Collector(path), "faults-report")
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip a test on public data, if asked to."""
+    if item.get_closest_marker("public") and item.config.getoption("--without-public-data"):
+        pytest.skip("--without-public-data")
 
 
 @pytest.hookimpl(wrapper=True)

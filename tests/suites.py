@@ -78,7 +78,7 @@ def run_suite(suite, arguments):
     counts = Counter()
     read = set()
     with tempfile.NamedTemporaryFile() as file:
-        words = ["make", "--no-print-directory", suite, "QUICK=", f"ARGS={arguments}"]
+        words = ["make", "--no-print-directory", "--keep-going", suite, "QUICK=", f"ARGS={arguments}"]
         code = subprocess.call(words, env=os.environ | {COUNTS_VARIABLE: file.name})
         for entry in map(json.loads, file):
             read.update(entry.pop("read", ()))

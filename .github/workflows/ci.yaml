@@ -74,11 +74,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-refusals, test-torch, test-device, test-crd, test-chart, e2e-smoke]
+        target: [test-refusals, test-torch-quick, test-device, test-crd, test-chart, e2e-smoke]
     env:
       PYTHON: python3.11
-      # Fail if a tool is missing, instead of skipping the tests.
-      FEDJOB_REQUIRE_CLUSTER: "1"
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:

@@ -19,12 +19,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [test, test-integration, test-slow, test-contract, test-install, test-stores, test-manual, test-adapters, test-device, test-lowest, test-compile,
-                test-references, test-r, test-postgres, test-wine, test-api, test-platforms, test-chart, e2e, test-faults, e2e-faults]
+        suite: [test, test-processes, test-torch, test-references, test-services, test-packages, test-api, test-kind]
     env:
       PYTHON: python3.11
-      # Fail if a tool is missing, instead of skipping the tests.
-      FEDJOB_REQUIRE_CLUSTER: "1"
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
@@ -34,9 +31,9 @@ jobs:
         with:
           python-version: "3.11"
       - uses: ./.github/actions/cluster-tools
-      - if: matrix.suite == 'test-wine'
+      - if: matrix.suite == 'test-packages'
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends wine wine64 binutils-mingw-w64-x86-64
           pipx install uv
-      - run: make test-all SUITES=${{ matrix.suite }}
+      - run: make test-all SUITES=${{ matrix.suite }} ARGS=--without-public-data

@@ -54,6 +54,7 @@ def update(client, number):
     return client.call(1, partial(trained, BASE, number), step=(number, 0))["weight"]
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["", "set_determinism(0)"])
 @pytest.mark.parametrize(

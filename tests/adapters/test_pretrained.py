@@ -57,6 +57,7 @@ def trained(trainer, epochs=6):
     return {name: params[name] + update.delta[name] for name in params}, update
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("lora", [None, {"rank": 2}], ids=["whole", "lora"])
 @pytest.mark.parametrize(
     ("name", "kind", "parameters"),

@@ -47,6 +47,7 @@ def results(clients, preparation):
     return found
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("lora", [False, True], ids=["whole", "lora"])
 @pytest.mark.parametrize(
     ("name", "kind"), [("image-classifier", "timm"), ("text-classifier", "bert"), ("language-model", "gpt2")]

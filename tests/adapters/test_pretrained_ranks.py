@@ -33,6 +33,7 @@ def updates(name, kind, folder, monkeypatch, lora):
     return one, two
 
 
+@pytest.mark.matrix
 @pytest.mark.filterwarnings("ignore:Grad strides do not match")  # about speed, for the class token of a ViT
 @pytest.mark.parametrize("lora", [None, {"rank": 2}], ids=["whole", "lora"])
 @pytest.mark.parametrize(("name", "kind"), [(IMAGE, "vit"), (TEXT, "bert"), (LANGUAGE, "gpt2"), (LANGUAGE, "llama")])

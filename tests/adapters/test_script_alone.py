@@ -159,6 +159,7 @@ def pairs():
         yield pytest.param(optimizer, schedule, marks=[pytest.mark.slow] if (row + column) % 5 else [])
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("optimizer", "schedule"), list(pairs()))
 def test_optimizers_and_schedules(optimizer, schedule):
     assert_equals_alone(partial(scheduled, OPTIMIZERS[optimizer], SCHEDULES[schedule]))

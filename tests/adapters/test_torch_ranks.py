@@ -68,6 +68,7 @@ def test_three_ranks_take_the_steps_of_a_plain_loop_and_see_each_example_once(tm
     assert update.num_examples == 23
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", [Net, Branches])
 @pytest.mark.parametrize(
     "settings",

@@ -70,6 +70,7 @@ def test_a_model_trains_as_in_the_loop_with_the_same_bits_in_any_company(model):
     assert_independent(host, assert_like_the_loop(host))
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("model", ["tied", "batch norm"])
 @pytest.mark.parametrize("settings", SETTINGS)
 def test_a_setting_trains_as_in_the_loop_with_the_same_bits_in_any_company(settings, model):

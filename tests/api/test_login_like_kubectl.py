@@ -17,7 +17,7 @@ from fedjob._cluster.client import Cluster
 from fedjob_operator._adapters.kube import client
 from fedjob_operator._adapters.kube.documents import PODS
 from fedjob_operator._adapters.kube.errors import ApiError
-from tests.support.cluster.apiserver import ASSETS_VARIABLE, REQUIRE_VARIABLE
+from tests.support.cluster.apiserver import ASSETS_VARIABLE
 from tests.support.logins import LOOPBACK, UNEXEMPT, Certificate, encoded, id_token, isolated_logins
 
 REFUSED = None
@@ -280,7 +280,7 @@ for scheme in ("http", "socks5"):
 def kubectl():
     found = shutil.which("kubectl", path=os.environ.get(ASSETS_VARIABLE)) or shutil.which("kubectl")
     if found is None:
-        (pytest.fail if os.environ.get(REQUIRE_VARIABLE) == "1" else pytest.skip)("kubectl is not installed")
+        pytest.fail("kubectl is not installed")
     return Path(found).absolute()
 
 

@@ -1,15 +1,13 @@
 """Fixtures for chart tests: helm, rendered charts, and an API server that helm can install into."""
 
 import json
-import os
-import shutil
 from collections.abc import Iterator
 from itertools import count
 
 import pytest
 
 from tests.chart.helm import Helm
-from tests.support.cluster.apiserver import REQUIRE_VARIABLE, ApiServer, find_assets
+from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.repository import ROOT
 
 _NUMBERS = count(1)
@@ -20,15 +18,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.is_relative_to(ROOT / "tests/chart"):
             item.add_marker(pytest.mark.chart)
-
-
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip centrally, so that the summary has one line, or fail if helm is required."""
-    if item.path.is_relative_to(ROOT / "tests/chart") and shutil.which("helm") is None:
-        line = "no helm on PATH: the chart is not tested"
-        if os.environ.get(REQUIRE_VARIABLE) == "1":
-            pytest.fail(line, pytrace=False)
-        pytest.skip(line)
 
 
 @pytest.fixture(scope="session")

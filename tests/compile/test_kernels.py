@@ -10,9 +10,8 @@ import pytest
 from tests.compile.launch import CASES
 from tests.support.repository import ROOT
 
-ENVIRONMENTS = dict(zip((12, 13), os.environ.get("FEDJOB_TEST_COMPILERS", "").split(), strict=False))
+ENVIRONMENTS = {12: ".cache/image-client-cuda", 13: ".cache/cuda13"}
 HERE = Path(__file__).parent
-pytestmark = pytest.mark.skipif(not ENVIRONMENTS, reason="run `make test-compile`, which installs CUDA's compilers")
 
 
 @pytest.fixture

@@ -54,6 +54,7 @@ def promised(outcome):
     }
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("name", "cell"), CASES)
 def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp_path):
     subject, expected = SUBJECTS[name], reference(name)

@@ -36,6 +36,7 @@ def run(name, cell, root, *, evaluation, awaited):
     return rounds, status.reason, status.best, status.divergence
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("name", "cell"), CASES)
 def test_a_cell_gives_what_clients_give_that_evaluate_between_their_rounds(name, cell, tmp_path, tmp_path_factory):
     def in_order(folder):

@@ -43,10 +43,7 @@ def kind_cluster(name: str, *, workers: int = 0) -> Iterator[str]:
     """Use the cluster in KIND_CLUSTER_NAME, or create one with the given name and extra nodes."""
     missing = [tool for tool in TOOLS if shutil.which(tool) is None]
     if missing:
-        line = f"end-to-end tests need {', '.join(missing)} on PATH"
-        if os.environ.get("FEDJOB_REQUIRE_CLUSTER"):
-            pytest.fail(line)
-        pytest.skip(line)
+        pytest.fail(f"end-to-end tests need {', '.join(missing)} on PATH")
     name = os.environ.get("KIND_CLUSTER_NAME", name)
     if name in command("kind", "get", "clusters").split():
         yield name

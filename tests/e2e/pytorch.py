@@ -39,7 +39,7 @@ def site_packages(image: str) -> Path:
     for folder in [Path(given)] if given else ROOT.glob(".venv-adapters/lib/*/site-packages"):
         if (folder / "torch" / f"_C{suffix}").is_file():
             return folder
-    return (pytest.fail if given else pytest.skip)(f"FEDJOB_E2E_TORCH has to name a folder with torch/_C{suffix}")
+    return pytest.fail(f"no torch/_C{suffix}; make .venv-adapters with the image's Python, or set FEDJOB_E2E_TORCH")
 
 
 def copy_to_nodes(cluster: str, folder: Path, *, pretrained: bool = False) -> str:

@@ -13,11 +13,7 @@ from tests.support.repository import ROOT
 EXAMPLES = ROOT / "examples"
 
 
-HAS_ROOM = pytest.mark.skipif(
-    not os.environ.get("FEDJOB_E2E_LARGE_IMAGES"),
-    reason="images with PyTorch or CUDA take up to 20 GB of disk each: FEDJOB_E2E_LARGE_IMAGES=1 asks for them",
-)
-LARGE = (HAS_ROOM, pytest.mark.timeout(2400))
+LARGE = (pytest.mark.huge, pytest.mark.timeout(2400))
 
 
 @pytest.mark.parametrize(
@@ -44,7 +40,7 @@ def test_a_job_with_an_image_of_an_example(kubectl, cluster, loaded_images, exam
     assert committed(status) == document["spec"]["rounds"]
 
 
-@HAS_ROOM
+@pytest.mark.huge
 @pytest.mark.timeout(2400)
 def test_the_gpu_image_falls_back_to_the_cpu(kubectl, cluster):
     make = ["make", "image-cuda", "TAG=e2e", f"DOCKER_BUILD_FLAGS={os.environ.get('DOCKER_BUILD_FLAGS', '')}"]

@@ -27,9 +27,9 @@ write_pictures(folder / "south", 75, 2, ("red", "green"))
 
 
 @pytest.fixture
-def with_libraries(kubectl, cluster, loaded_images):
+def with_libraries(kubectl, cluster, loaded_images, pytestconfig):
     """Fields of a group: for the default image client-torch, or for the plain one with this machine's libraries."""
-    if os.environ.get("FEDJOB_E2E_LARGE_IMAGES"):
+    if pytestconfig.getoption("--whole"):
         if "FEDJOB_E2E_TAG" not in os.environ:
             command("make", "image-torch", "TAG=e2e", cwd=ROOT, seconds=IMAGE_SECONDS)
             load(cluster, "fedjob.invalid/client-torch:e2e")

@@ -23,6 +23,8 @@ from tests.support.postgres import running_postgres
 from tests.support.projects import ProjectTeam
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.public
+
 OPENING = 'import fedjob\nproject = fedjob.Federation("heart").project("heart-risk")\nproject.columns()'
 
 

@@ -20,9 +20,9 @@ ROUNDS = 8
 
 
 @pytest.fixture
-def image(cluster, loaded_images):
-    """The example's image, built on client-torch-cpu; with FEDJOB_E2E_LARGE_IMAGES, on client-torch."""
-    variant = "torch" if os.environ.get("FEDJOB_E2E_LARGE_IMAGES") else "torch-cpu"
+def image(cluster, loaded_images, pytestconfig):
+    """The example's image, built on client-torch-cpu; with --whole, on client-torch."""
+    variant = "torch" if pytestconfig.getoption("--whole") else "torch-cpu"
     tag = os.environ.get("FEDJOB_E2E_TAG", "e2e")
     if "FEDJOB_E2E_TAG" not in os.environ:
         command("make", f"image-{variant}", f"TAG={tag}", cwd=ROOT, seconds=2 * IMAGE_SECONDS)

@@ -1,12 +1,8 @@
 """A study on a cluster: from the sites' files to the report and the served model."""
 
 import json
-import os
 from functools import partial
 from pathlib import Path
-
-import pandas as pd
-import pytest
 
 from fedjob._manifest.reading import read_document
 from tests.e2e.jobs import JOB_SECONDS, REASON_SECONDS, is_complete, job_selector
@@ -74,18 +70,6 @@ def test_a_plan_keeps_its_order_and_its_removed_settings(kubectl, tmp_path):
     assert [each.get("model") for each in ratios] == [None, "weighted", "standardised", "all ages"]
     assert ratios[-1]["rows"] > ratios[0]["rows"]
     assert sum(each["measure"] == "risk difference" for each in report["overview"]) == 2
-
-
-def test_the_indomethacin_trial_has_the_estimate_of_r(kubectl, tmp_path):
-    """The file and R's figures are those of tests/r/test_public_studies.py."""
-    folder = Path(os.environ.get("FEDJOB_TEST_STUDIES") or pytest.skip("name the files' folder in FEDJOB_TEST_STUDIES"))
-    sites = pd.read_csv(folder / "indo_rct.csv", dtype=str, keep_default_na=False).groupby("site")
-    files = [tmp_path / f"centre-{at}.csv" for at in range(len(sites))]
-    for file, (_, rows) in zip(files, sites, strict=True):
-        rows.to_csv(file, index=False)
-    report = report_from_cluster(kubectl, tmp_path, files, "outcome ~ rx + risk + .site", "--by=rx")
-    effect = next(item for item in report["coefficients"] if item["term"] == "rx=1_indomethacin")
-    assert (effect["estimate"], effect["standardError"]) == pytest.approx((-0.75229485, 0.26098551), abs=1e-6)
 
 
 def test_a_bad_formula_gets_no_pod(kubectl, tmp_path):

@@ -1,7 +1,5 @@
-"""Fixtures for fault runs: baseline and checked runs, and subset selection."""
+"""Fixtures for fault runs: baseline and checked runs."""
 
-import hashlib
-from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -16,30 +14,7 @@ from tests.faults.report import count, require_fault
 from tests.support.faults.local import Job, Outcome, run
 from tests.support.faults.points import Fault
 
-SUBSET_SHARE = 12
-"""With ``--subset``, inject a fault into every n-th call, and at least one per fault class."""
-
 Undisturbed = Callable[[Job], Outcome]
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep a fixed sample of the tests that target the n-th call, and all other tests."""
-    if not config.getoption("--subset"):
-        return
-    groups: dict[str, list[pytest.Item]] = defaultdict(list)
-    for item in items:
-        arguments = getattr(getattr(item, "callspec", None), "params", {})
-        others = {name: str(value) for name, value in arguments.items() if name != "nth"}
-        groups[f"{item.location[0]} {item.location[2].partition('[')[0]} {others}"].append(item)
-    kept = {item for name, group in groups.items() for item in _sample(name, group)}
-    config.hook.pytest_deselected(items=[item for item in items if item not in kept])
-    items[:] = [item for item in items if item in kept]
-
-
-def _sample(name: str, group: list[pytest.Item]) -> list[pytest.Item]:
-    """Return every n-th item, from an offset that depends only on the name."""
-    first = int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") % min(SUBSET_SHARE, len(group))
-    return group[first::SUBSET_SHARE]
 
 
 @pytest.fixture(scope="session")

@@ -55,6 +55,7 @@ KILL_POINTS = [
 ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("job", "point", "when", "nth"), KILL_POINTS)
 def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     disturbed, undisturbed, job, point, when, nth

@@ -28,6 +28,7 @@ def victims(share, phase):
     return random.Random(f"{phase}/{share}").sample(range(1, 10), k=round(share * 10))
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("share", SHARES)
 @pytest.mark.parametrize("phase", PHASES)
 def test_killed_clients_restart_without_affecting_the_result(disturbed, phase, share):
@@ -86,6 +87,7 @@ def test_a_late_update_is_rejected_and_never_aggregated(disturbed):
     assert [item.client for item in outcome.evidence.rounds[2].contributors] == [0, 2]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("nth", [1, 2, 3])
 def test_an_update_that_is_sent_twice_counts_once(disturbed, nth):
     fault = Fault(program="client-1", point="upload", when="twice", nth=nth)

@@ -22,6 +22,7 @@ SMALL_DISK, ENOUGH = "300k", "16m"
 """Less than one model of the large job, and more than it needs."""
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("program", "point", "nth", "error"),
     [

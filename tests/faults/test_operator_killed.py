@@ -33,6 +33,7 @@ KILL_POINTS = [
 ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("job", "point", "when", "nth"), KILL_POINTS)
 def test_a_job_whose_operator_is_killed_is_resumed_as_if_nothing_had_happened(
     disturbed, undisturbed, job, point, when, nth

@@ -99,6 +99,7 @@ def jobs(tmp_path_factory):
     }
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize(
     ("name", "program", "point", "nth"),

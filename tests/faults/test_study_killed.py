@@ -35,6 +35,7 @@ def baseline(tmp_path_factory):
     return job, results(folder / "baseline", job)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize(
     ("program", "point", "nth"), [(*place, nth) for place, count in CALLS.items() for nth in range(1, count + 1)]

@@ -50,7 +50,7 @@ CUT_OFF = "all => all.filter(box => box.scrollWidth > box.clientWidth + 1).map(b
 @pytest.fixture(scope="module")
 def address():
     if not SITE.exists():
-        pytest.skip("the site is not built; run make test-manual")
+        pytest.fail("the site is not built; run `make docs`")
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=SITE)) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}/"

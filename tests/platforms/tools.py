@@ -8,21 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster.apiserver import REQUIRE_VARIABLE
-
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fedjob-platforms"
 # Without optimization and debug data, because compiling takes much longer than the tests.
 BUILD_FLAGS = ("-mod=readonly", "-trimpath", "-buildvcs=false", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w")
 
 
 def find_program(name: str) -> Path:
-    """Return a program, named by a variable such as TRAEFIK or on the PATH; else skip, or fail if it is required."""
+    """Return a program, named by a variable such as TRAEFIK or on the PATH; else fail."""
     if found := shutil.which(os.environ.get(name.upper()) or name):
         return Path(found).absolute()
-    line = f"no {name}: put it on the PATH, or set {name.upper()}"
-    if os.environ.get(REQUIRE_VARIABLE) == "1":
-        pytest.fail(line, pytrace=False)
-    pytest.skip(line)
+    pytest.fail(f"no {name}: put it on the PATH, or set {name.upper()}", pytrace=False)
 
 
 def go_module(name: str) -> Path:

@@ -1,13 +1,11 @@
 """Standardised effects, subgroups, splines and the covariance, compared with marginaleffects, survival and mets."""
 
-import os
-from pathlib import Path
-
 import numpy as np
 import pandas as pd
 import pytest
 
 from tests.r.rscript import run_r
+from tests.support.public_data import public_data
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import trial
 
@@ -211,9 +209,9 @@ def test_weighted_and_clustered_risks_have_the_errors_of_the_infinitesimal_jackk
     assert_same(report.effects, in_r(code, table, tmp_path), measure="difference")
 
 
+@pytest.mark.public
 def test_quitting_smoking_adds_the_weight_of_hernan_and_robins(tmp_path):
-    folder = os.environ.get("FEDJOB_TEST_CAUSAL") or pytest.skip("needs nhefs.csv in the folder FEDJOB_TEST_CAUSAL")
-    table = pd.read_csv(Path(folder) / "nhefs.csv").rename(columns={"site": "centre"})
+    table = pd.read_csv(public_data("causal") / "nhefs.csv").rename(columns={"site": "centre"})
     numbers = " + ".join(f"{name} + I({name}^2)" for name in ("age", "smokeintensity", "smokeyrs", "wt71"))
     factors = "sex + race + factor(education) + factor(exercise) + factor(active)"
     formula = f"wt82_71 ~ qsmk * smokeintensity + {factors} + {numbers}"

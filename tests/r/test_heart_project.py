@@ -16,6 +16,8 @@ from tests.support.heart_analyses import (
 )
 from tests.support.projects import served_project
 
+pytestmark = pytest.mark.public
+
 FIT = """
 rows <- read.csv("sample.csv")
 estimates <- function(formula, family, rows) {

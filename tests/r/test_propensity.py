@@ -1,14 +1,13 @@
 """Propensity weights against R: gmm for the errors of both models together, survival, and survey."""
 
 import json
-import os
 from itertools import product
-from pathlib import Path
 
 import pandas as pd
 import pytest
 
 from tests.r.rscript import run_r
+from tests.support.public_data import public_data
 from tests.unit.workloads.studies.registries import PROPENSITY, uneven_registry
 from tests.unit.workloads.studies.trials import effects, studied
 
@@ -150,9 +149,9 @@ def test_weighted_models_and_curves_equal_those_of_r(seed, references):
     compare(uneven_registry(seed), CASES[seed], PROPENSITY, references[seed])
 
 
+@pytest.mark.public
 def test_quitting_smoking_has_the_effects_that_r_finds(tmp_path):
-    folder = os.environ.get("FEDJOB_TEST_CAUSAL") or pytest.skip("needs the public tables in FEDJOB_TEST_CAUSAL")
-    table = pd.read_csv(Path(folder, "nhefs.csv")).rename(columns={"site": "centre"})
+    table = pd.read_csv(public_data("causal") / "nhefs.csv").rename(columns={"site": "centre"})
     cases = [("linear", "wt82_71 ~ qsmk", estimand) for estimand in ESTIMANDS]
     cases += [("cox", f"Surv(months, death) ~ qsmk{strata}", "ATE") for strata in ("", " + strata(.site)")]
     references = from_r(tmp_path, [table] * len(cases), cases, QUITTING)

@@ -1,6 +1,6 @@
 """Four public studies, each divided by its centres and run with secure sums, against R 4.2.2 on the pooled rows.
 
-FEDJOB_TEST_STUDIES names a folder with these files:
+The public data set `studies` has these files:
 
 - indo_rct.csv and opt.csv from R's package medicaldata (Elmunzer et al., NEJM 2012; Michalowicz et al., NEJM 2006);
 - cgd.csv from R's package survival (Fleming and Harrington, 1991);
@@ -8,15 +8,16 @@ FEDJOB_TEST_STUDIES names a folder with these files:
 """
 
 import json
-import os
-from pathlib import Path
 
 import pandas as pd
 import pytest
 
 from fedjob_client.testing import simulate
 from fedjob_workloads._studies.algorithm import Study
+from tests.support.public_data import public_data
 from tests.support.runs import fedjob
+
+pytestmark = pytest.mark.public
 
 CENTRES = {"indo_rct": "site", "opt": "Clinic", "cgd": "center"}
 TERMS = {"indo_rct": "rx=1_indomethacin", "opt": "Group=T", "cgd": "treat=rIFN-g"}
@@ -26,7 +27,7 @@ SPLINE = "ns(Age, knots = c(22, 28), Boundary.knots = c(18, 38))"
 
 @pytest.fixture
 def report_of(tmp_path):
-    folder = Path(os.environ.get("FEDJOB_TEST_STUDIES") or pytest.skip("name the files' folder in FEDJOB_TEST_STUDIES"))
+    folder = public_data("studies")
 
     def run(name, formula, **settings):
         files = sorted(folder.resolve().glob("CNSIM?.csv"))

@@ -1,13 +1,11 @@
 """Predictions and validations, compared with R on the pooled rows."""
 
-import os
-from pathlib import Path
-
 import numpy as np
 import pandas as pd
 import pytest
 
 from tests.r.rscript import run_r
+from tests.support.public_data import public_data
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.risk_models import measures, predictions
@@ -161,9 +159,9 @@ def test_the_coefficients_that_r_prints_are_validated_in_the_german_breast_cance
     assert_equal(measures(paper(pd.read_csv(tmp_path / "g.csv"), formula, times=5, validation=published)), expected)
 
 
+@pytest.mark.public
 def test_the_sites_of_nhefs_are_left_out_as_in_r(tmp_path):
-    folder = os.environ.get("FEDJOB_TEST_CAUSAL") or pytest.skip("needs the public tables in FEDJOB_TEST_CAUSAL")
-    table = pd.read_csv(Path(folder, "nhefs.csv")).rename(columns={"site": "centre"})
+    table = pd.read_csv(public_data("causal") / "nhefs.csv").rename(columns={"site": "centre"})
     for name in ("d.csv", "new.csv"):
         table.to_csv(tmp_path / name, index=False)
     formula = "death ~ age + sex + race + smokeintensity + wt71"

@@ -1,7 +1,6 @@
 """Our epsilons are those of dp-accounting, and our noise has the distribution of OpenDP's exact sampler."""
 
 import json
-import os
 import subprocess
 from pathlib import Path
 
@@ -13,8 +12,7 @@ from fedjob_protocol._privacy.accountant import rdp, spent
 from fedjob_protocol._privacy.noise import SecretRandom, discrete_gaussian
 from tests.support.repository import ROOT
 
-ENVIRONMENT = os.environ.get("FEDJOB_TEST_REFERENCES", "")
-pytestmark = pytest.mark.skipif(not ENVIRONMENT, reason="run `make test-references`, which installs the libraries")
+ENVIRONMENT = ".cache/references"
 
 TRAININGS = [
     (256 / 60_000, 1.1, 14_063, 1e-5),

@@ -57,6 +57,7 @@ def assert_names_both(message, number):
 FORMATS = [(newer, NEWER), (sorted_before_the_release, 0), (renamed_before_the_release, 0)]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("file", "change", "number"), [("job.json", newer, NEWER), *(("aggregator/manifest.json", *row) for row in FORMATS)]
 )
@@ -78,6 +79,7 @@ def test_a_server_refuses_a_folder_with_one_newer_session(stored):
     assert contents(stored) == before
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("opened", [CheckpointStore, open_replica])
 @pytest.mark.parametrize(("change", "number"), FORMATS)
 def test_an_aggregator_leaves_a_volume_of_another_format_alone(stored, opened, change, number):
@@ -102,6 +104,7 @@ def test_an_aggregator_does_not_repair_a_log_that_it_refuses(stored, damage):
     assert contents(volume) == before
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     ("pattern", "damage"),
     [

@@ -28,6 +28,7 @@ def test_only_removals_and_new_demands_break_programs():
     assert broken(recorded, ["f", "f(b)", "f needs b"]) == ["gone: f(a)", "new: f needs b"]
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ def seaweedfs(folder, address="127.0.0.1"):
     """Run the server in a folder, and yield its URL. Only its S3 gateway listens on the address."""
     weed = shutil.which(os.environ.get("WEED") or ROOT / ".cache/seaweedfs/bin/weed")
     if weed is None:
-        (pytest.fail if "WEED" in os.environ else pytest.skip)("there is no SeaweedFS; run make test-stores")
+        pytest.fail("there is no SeaweedFS; run `make test-services`")
     identities = [
         {"name": key, "credentials": [{"accessKey": key, "secretKey": SECRET}], "actions": actions}
         for key, actions in USERS.items()

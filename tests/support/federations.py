@@ -2,11 +2,9 @@
 
 import csv
 import json
-import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from pathlib import Path
 
 import numpy as np
 import psutil
@@ -39,15 +37,8 @@ def write_patients(file, seed, rows=160):
 
 
 def study_files(folder):
-    """A file for each of `SITES`: of the four hospitals if FEDJOB_TEST_HEART names their folder, else made up."""
-    if not (heart := os.environ.get("FEDJOB_TEST_HEART")):
-        return {name: write_patients(folder / f"{name}.csv", seed) for seed, name in enumerate(SITES)}
-    files = {}
-    for name, source in zip(SITES, sorted(Path(heart).glob("processed.*.data")), strict=True):
-        rows = csv.reader(source.read_text().split())
-        kept = [(row[0], "male" if float(row[1]) else "female", "yes" if float(row[-1]) else "no") for row in rows]
-        files[name] = _write(folder / f"{name}.csv", [("age", "sex", "ill"), *kept])
-    return files
+    """A file of made-up patients for each of `SITES`."""
+    return {name: write_patients(folder / f"{name}.csv", seed) for seed, name in enumerate(SITES)}
 
 
 def _write(file, rows):

@@ -1,15 +1,13 @@
 """Twenty ordinary analyses of the four hospitals of the UCI heart study, and their fits on the pooled rows."""
 
-import os
 from dataclasses import dataclass, field
-from pathlib import Path
 
 import numpy as np
 import pandas as pd
-import pytest
 import statsmodels.formula.api as smf
 
 from fedjob import JobFailedError
+from tests.support.public_data import public_data
 
 HOSPITALS = ("cleveland", "hungarian", "switzerland", "va")
 NAMES = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,slope,ca,thal,num"
@@ -67,8 +65,7 @@ _FOR_PATSY = {
 
 
 def heart_files():
-    folder = os.environ.get("FEDJOB_TEST_HEART") or pytest.skip("needs the heart study's folder in FEDJOB_TEST_HEART")
-    return {name: Path(folder, f"processed.{name}.data") for name in HOSPITALS}
+    return {name: public_data("heart") / f"processed.{name}.data" for name in HOSPITALS}
 
 
 def heart_sources():

@@ -54,7 +54,7 @@ class Postgres:
 @contextmanager
 def running_postgres():
     if not os.environ.get("FEDJOB_TEST_POSTGRES"):
-        pytest.skip("needs PostgreSQL; `make test-postgres` installs it")
+        pytest.fail("needs PostgreSQL; `make test-services` installs it")
     programs = Path(os.environ["FEDJOB_TEST_POSTGRES"]).absolute()
     user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL does not run as root
     with tempfile.TemporaryDirectory() as name:  # that user cannot enter pytest's folders

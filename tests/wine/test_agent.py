@@ -1,9 +1,7 @@
 """A site on Windows' Python joins through the system's proxy, runs as its task says, and completes a study."""
 
 import json
-import os
 import shlex
-from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pandas as pd
@@ -12,6 +10,7 @@ import statsmodels.formula.api as smf
 
 from tests.support.federations import DIRECT, SITES, Consortium, at_each, write_patients
 from tests.support.projects import ProjectTeam
+from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_port
 from tests.support.tunnels import tunnelling_proxy
 from tests.support.waiting import wait_until
@@ -21,8 +20,7 @@ from tests.wine.windows import Windows, windows_path
 
 @pytest.fixture(scope="module")
 def windows():
-    folder = os.environ.get("FEDJOB_TEST_WINDOWS") or pytest.skip("needs Windows' Python; run `make test-wine`")
-    with Windows(Path(folder)) as machine:
+    with Windows(ROOT / ".cache/windows") as machine:
         yield machine
 
 

@@ -1,7 +1,6 @@
 """A kind cluster with two workers, and fixtures that check runs on it."""
 
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
@@ -15,26 +14,12 @@ from tests.faults.oracles import violations
 from tests.faults.report import count
 from tests.support.kubectl import Kubectl
 
-HERE = Path(__file__).resolve().parent
 OWN_CLUSTER = "fedjob-faults"
 WORKERS = 2
 UNCOUNTED = "O5 few writes"
 """Writes are not counted for an in-cluster operator; the API server fault runs cover them."""
 
 Judge = Callable[[str, Run], None]
-
-
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """With ``--subset``, keep only the first fault time of the marked tests."""
-    if config.getoption("--subset"):
-        dropped = [item for item in items if item.path.parent == HERE and not _is_of_subset(item)]
-        config.hook.pytest_deselected(items=dropped)
-        items[:] = [item for item in items if item not in dropped]
-
-
-def _is_of_subset(item: pytest.Item) -> bool:
-    seed: int = getattr(item, "callspec").params["seed"]  # noqa: B009 - items of pytest do not declare it
-    return seed == 0 and item.get_closest_marker("subset") is not None
 
 
 @pytest.fixture(scope="session")

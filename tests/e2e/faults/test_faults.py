@@ -10,6 +10,7 @@ import pytest
 from tests.e2e.faults.run import CLIENTS, ROUNDS, running
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.matrix
 SEEDS = range(3)
 """Number of kills per program, each in a separate run."""
 
@@ -23,7 +24,6 @@ def was_restarted(there, name):
     return any(item["restartCount"] for item in there.get("pod", name)["status"]["containerStatuses"])
 
 
-@pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_operator_is_killed(kubectl, installation, nodes, judge, seed):
     with running(kubectl, "job") as run:
@@ -39,7 +39,6 @@ def test_the_operator_is_killed(kubectl, installation, nodes, judge, seed):
     )
 
 
-@pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_aggregator_is_killed(kubectl, nodes, judge, seed):
     with running(kubectl, "job") as run:
@@ -50,7 +49,6 @@ def test_the_aggregator_is_killed(kubectl, nodes, judge, seed):
         judge("aggregator killed", run)
 
 
-@pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
 def test_clients_are_killed(kubectl, nodes, judge, seed):
     drawn = moment("clients", seed)
@@ -71,7 +69,6 @@ def early(seed):
     return random.Random(seed).randrange(ROUNDS // 2)
 
 
-@pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("unit", ["kubelet", "containerd"])
 def test_a_service_of_every_worker_is_restarted(kubectl, nodes, judge, unit, seed):
@@ -130,7 +127,6 @@ def test_the_leader_is_killed(kubectl, nodes, judge, seed):
         judge("leader of three aggregators killed", run)
 
 
-@pytest.mark.subset
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_leader_and_its_volume_are_lost(kubectl, judge, seed):
     with running(kubectl, "job", aggregators=3) as run:

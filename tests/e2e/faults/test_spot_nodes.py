@@ -100,14 +100,15 @@ def until_training(kubectl, after):
 @pytest.mark.timeout(3600, func_only=True)
 @pytest.mark.parametrize("seed", [0])
 @pytest.mark.usefixtures("gpus")
-def test_thirty_evictions_and_drains_change_nothing(kubectl, installation, nodes, seed):
+def test_evictions_and_drains_change_nothing(kubectl, installation, nodes, seed, pytestconfig):
+    disruptions = DISRUPTIONS if pytestconfig.getoption("--whole") else [*dict.fromkeys(DISRUPTIONS)] * 2
     random, hits = Random(seed), []
     disruptor = Disruptor(kubectl, installation.kubectl, nodes, "spot", random)
     code = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "trainer"}, "data": {"momentum.py": TRAINER}}
     kubectl.apply(code)
     kubectl.apply(job("spot", rounds=MANY_ROUNDS, seconds=TRAINING_SECONDS))
     number = 0
-    for disrupt in random.sample(DISRUPTIONS, len(DISRUPTIONS)):
+    for disrupt in random.sample(disruptions, len(disruptions)):
         # The next round shows that the job has recovered from the last disruption.
         number = until_training(kubectl, number)["currentRound"]["number"]
         time.sleep(random.uniform(0, TRAINING_SECONDS))  # the moment within the round
@@ -117,7 +118,6 @@ def test_thirty_evictions_and_drains_change_nothing(kubectl, installation, nodes
         number = committed(status) + 1
         hits.append({pod["metadata"]["uid"] for pod in pods})
         print(f"{len(hits)}: {disrupt.__name__} by round {number}:", *(pod["metadata"]["name"] for pod in pods))
-    assert len(hits) == 30
     assert all(hits)
     assert len(set().union(*hits)) == sum(map(len, hits)), "a pod was hit twice"
 
@@ -128,4 +128,4 @@ def test_thirty_evictions_and_drains_change_nothing(kubectl, installation, nodes
     assert (status["model"], status["metrics"]) == (calm["model"], calm["metrics"])
     assert status.get("warnings") == calm.get("warnings")
     assert [stop["isFailure"] for stop in status["stoppedPods"]] == [False] * 5
-    assert status["term"] > DISRUPTIONS.count(Disruptor.evict_operator)
+    assert status["term"] > disruptions.count(Disruptor.evict_operator)

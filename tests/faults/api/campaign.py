@@ -41,7 +41,7 @@ class Case:
     """Whether its operators have a Lease each, and have to wait for each other however busy the machine is."""
 
     def __str__(self) -> str:
-        """Return the kind of case, which ``--subset`` samples by."""
+        """Return the kind of case, of which a sample has at least one."""
         return f"{self.fault_class.replace(' ', '-')}-{self.job}"
 
     @property

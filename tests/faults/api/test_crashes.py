@@ -27,6 +27,7 @@ CRASH_POINTS = [
 ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("side", "case", "nth"), CRASH_POINTS)
 def test_an_operator_that_dies_before_or_after_a_request_loses_and_repeats_nothing(judge, side, case, nth):
     judge(case)

@@ -121,7 +121,7 @@ def test_the_operator_recovers_after_every_freeze(frozen, request):
         frozen.apply(name)  # there is no node: it waits for its pods
         if number % 2:
             frozen.finish(name)
-    for program, count in (SUBSET if request.config.getoption("--subset") else FREEZES).items():
+    for program, count in (FREEZES if request.config.getoption("--whole") else SUBSET).items():
         operator = OperatorProcess(
             frozen.server.access,
             "default",

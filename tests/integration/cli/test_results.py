@@ -1,11 +1,12 @@
-"""Accuracy of complete jobs on real data: the demo's digits, and MNIST if available."""
+"""Accuracy of complete jobs on real data: the demo's digits, and MNIST."""
 
 from pathlib import Path
 from statistics import mean
 
 import pytest
 
-from tests.integration.manual.test_examples import EXAMPLES, MNIST, needs_mnist
+from tests.integration.manual.test_examples import EXAMPLES
+from tests.support.public_data import public_data
 from tests.support.runs import Folder, fedjob
 
 SEEDS = (1, 2, 3)
@@ -27,10 +28,12 @@ def test_the_demo_reads_digits(seed, tmp_path):
 
 
 @pytest.mark.slow
-@needs_mnist
+@pytest.mark.public
 def test_softmax_reads_mnist_after_ten_rounds_of_five_skewed_clients(tmp_path):
     reached = [
-        accuracy(tmp_path / f"run-{seed}", "04-mnist.yaml", f"spec.data.path={MNIST}", f"spec.seed={seed}")
+        accuracy(
+            tmp_path / f"run-{seed}", "04-mnist.yaml", f"spec.data.path={public_data('mnist')}", f"spec.seed={seed}"
+        )
         for seed in SEEDS
     ]
     assert mean(reached) >= 0.87

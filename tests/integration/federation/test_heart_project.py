@@ -23,7 +23,7 @@ from tests.support.heart_analyses import (
 from tests.support.projects import served_project
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.public, pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning")]
 
 
 def test_sixteen_equal_the_pooled_fit_and_the_others_have_a_way_on(tmp_path):

@@ -1,21 +1,15 @@
 """Chapters 12 and 13 of Hernán and Robins, *Causal Inference: What If*, as one plan in a project of three sites."""
 
-import os
-from pathlib import Path
-
 import pandas as pd
 import pytest
 
 from fedjob import JobFailedError, WaitTimeoutError
 from tests.support.federations import at_each
 from tests.support.projects import served_project
+from tests.support.public_data import public_data
 from tests.support.waiting import wait_until
 
-FOLDER = os.environ.get("FEDJOB_TEST_CAUSAL")
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(not FOLDER, reason="set FEDJOB_TEST_CAUSAL to the folder of nhefs.csv"),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.public]
 
 LABELS = {
     "wt82_71": "Weight gain",
@@ -66,7 +60,7 @@ def difference(report, model):
 
 def test_quitting_adds_3_44_kg_by_weighting_and_3_52_kg_by_standardisation(tmp_path):
     files = {}
-    for site, rows in pd.read_csv(Path(FOLDER, "nhefs.csv")).groupby("site"):
+    for site, rows in pd.read_csv(public_data("causal") / "nhefs.csv").groupby("site"):
         files[site] = tmp_path / site / "patients.csv"
         files[site].parent.mkdir()
         rows.drop(columns="site").to_csv(files[site], index=False)

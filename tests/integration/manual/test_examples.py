@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import os
 import re
 import shutil
 import subprocess
@@ -20,7 +19,6 @@ from tests.support.runs import PROGRAMS, fedjob
 EXAMPLES = ROOT / "examples"
 TWO_ROUNDS = "spec.rounds=2"
 TWO_CLIENTS = "spec.clientGroups[0].replicas=2"
-MNIST = Path(os.environ.get("FEDJOB_TEST_MNIST") or ROOT.parent / "shared" / "data" / "mnist")
 
 
 def run_briefly(manifest: Path, folder: Path, *overrides: str, settings: dict[str, str] | None = None) -> dict:
@@ -37,14 +35,10 @@ def accuracy(status: dict) -> float:
     return next(metric["value"] for metric in status["metrics"] if metric["name"] == "accuracy")
 
 
-needs_mnist = pytest.mark.skipif(not MNIST.is_dir(), reason="no MNIST files: name their folder in FEDJOB_TEST_MNIST")
-
-
 @pytest.mark.parametrize(
     ("example", "overrides", "least"),
     [
         ("02-kubernetes.yaml", [], 0.5),
-        pytest.param("04-mnist.yaml", [f"spec.data.path={MNIST}"], 0.7, marks=needs_mnist),
         pytest.param("14-scaffold.yaml", ["spec.roundPolicy.clientsPerRound=2"], 0.7, marks=pytest.mark.slow),
         ("51-scikit-learn/job.yaml", [], 0.7),
     ],

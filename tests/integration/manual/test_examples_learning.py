@@ -7,9 +7,10 @@ import pytest
 from PIL import Image
 
 from fedjob_protocol._messages.client_api import Survey
-from tests.integration.manual.test_examples import EXAMPLES, MNIST, TWO_CLIENTS, accuracy, needs_mnist, run_briefly
+from tests.integration.manual.test_examples import EXAMPLES, TWO_CLIENTS, accuracy, run_briefly
 from tests.integration.steering import invoke
 from tests.support.cifar import write_folder
+from tests.support.public_data import public_data
 from tests.support.runs import Folder, fedjob, manifest, write_manifest
 
 SMALL = ("spec.model.parameters={channels: [4, 8], kernelSize: 3, hiddenSize: 32}", "spec.data.maxTestSamples=500")
@@ -18,9 +19,14 @@ PARTITIONS = EXAMPLES / "22-partitions.yaml"
 
 
 @pytest.mark.slow
-@needs_mnist
+@pytest.mark.public
 def test_the_convolutional_network_learns_mnist(tmp_path):
-    fields = (TWO_CLIENTS, f"spec.data.path={MNIST}", "spec.data.maxTrainSamples=3000", "spec.training.epochs=2")
+    fields = (
+        TWO_CLIENTS,
+        f"spec.data.path={public_data('mnist')}",
+        "spec.data.maxTrainSamples=3000",
+        "spec.training.epochs=2",
+    )
     assert accuracy(run_briefly(EXAMPLES / "20-cnn-mnist.yaml", tmp_path, *fields, *SMALL)) > 0.7
 
 

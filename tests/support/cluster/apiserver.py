@@ -30,8 +30,6 @@ from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
 
 ASSETS_VARIABLE: Final = "KUBEBUILDER_ASSETS"
-REQUIRE_VARIABLE: Final = "FEDJOB_REQUIRE_CLUSTER"
-"""If set to 1, missing binaries fail the tests instead of skipping them."""
 BINARIES: Final = ("etcd", "kube-apiserver", "kubectl", "kube-controller-manager")
 CONTROLLERS: Final = (
     "garbage-collector-controller,namespace-controller,persistentvolumeclaim-protection-controller,"
@@ -45,15 +43,13 @@ _START_TRIES: Final = 3
 
 
 def find_assets() -> Path:
-    """Return the folder with the binaries. If it is missing, skip the test, or fail it if they are required."""
+    """Return the folder with the binaries. If it is missing, fail the test."""
     named = os.environ.get(ASSETS_VARIABLE, "")
     missing = [name for name in BINARIES if not named or not (Path(named) / name).is_file()]
     if not missing:
         return Path(named)
     line = f"no API server: {ASSETS_VARIABLE}={named or '(unset)'} is no folder with {', '.join(missing)}"
-    if os.environ.get(REQUIRE_VARIABLE) == "1":
-        pytest.fail(line, pytrace=False)
-    pytest.skip(line)
+    pytest.fail(f"{line}; run `make test-api`", pytrace=False)
 
 
 class StartError(Exception):

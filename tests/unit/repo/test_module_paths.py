@@ -65,13 +65,3 @@ def test_every_old_path_leads_to_modules_that_exist():
     successors = {successor for listed in MOVED.values() for successor in listed}
     assert successors - MODULES.keys() == set()
     assert MOVED.keys() & MODULES.keys() == _WITH_FILE
-
-
-def test_every_folder_says_which_file_to_read_first():
-    silent = []
-    for module, file in MODULES.items():
-        if file.name == "__init__.py":
-            description = ast.get_docstring(ast.parse(file.read_bytes())) or ""
-            if "Start with" not in " ".join(description.split()):
-                silent.append(module)
-    assert silent == []

@@ -24,6 +24,7 @@ def kill(agent, victim):
         agent.start()
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("victim", ["agent", "member"])
 def test_a_killed_site_repeats_its_steps_in_new_pods(heart, in_processes, victim, kind):

@@ -172,6 +172,7 @@ def test_a_study_fails_at_the_first_exception_of_a_site(name, prepared):
     assert outcome.status.rounds.committed == 1
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("crash", CRASHES)
 @pytest.mark.parametrize("name", ["hosts", "masked hosts", "survey", "masked survey"])

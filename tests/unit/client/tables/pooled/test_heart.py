@@ -1,6 +1,6 @@
 """Twenty ordinary analyses of the four hospitals in the UCI heart disease data.
 
-To repeat the manual's numbers, set FEDJOB_TEST_HEART to the data's folder, and run this file with ``pytest -s -m ''``.
+To repeat the manual's numbers, run this file with ``pytest -s``.
 """
 
 import numpy as np
@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.heart_analyses import BASE, HEART_PROPOSAL, TWENTY, pooled_sample
 from tests.unit.client.tables.pooled.sites import Sites
+
+pytestmark = pytest.mark.public
 
 LEVELS = {
     **{name: [0, 1] for name in ("sex", "fbs", "exang")},
