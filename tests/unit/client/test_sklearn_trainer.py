@@ -70,6 +70,7 @@ def test_a_linear_model_begins_with_zeros_and_a_perceptron_with_the_seed():
     assert not np.array_equal(first, other)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("make", [classifier, perceptron], ids=["linear", "layers"])
 def test_a_classifier_learns_the_digits(make):
     class Mine(SklearnTrainer):

@@ -70,6 +70,7 @@ def test_a_recursive_search_finds_the_files_of_a_large_folder(home, search):
         assert len(search()) == len(LARGE)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["cache", "data/cache", "images/a/cache", "new/deep/cache", "../common/cache"])
 def test_a_new_file_reaches_neither_another_client_nor_a_later_run_but_its_old_path(home, name):
     first = opened(home)
@@ -135,6 +136,7 @@ def test_an_output_becomes_an_input_when_the_user_changes_it_or_the_manifest_nam
     assert [rules.reason(home / name) for name in ("edited.txt", "other.txt")] == [None, Why.RUNS]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("was_killed", [False, True])
 def test_a_resumed_client_has_its_own_files_and_the_users_present_code(home, was_killed):
     (home / "net.py").write_text("old")
@@ -158,6 +160,7 @@ def test_a_resumed_client_has_its_own_files_and_the_users_present_code(home, was
             assert not Path("data/rows.txt").exists()
 
 
+@pytest.mark.costly
 def test_a_round_shows_the_users_new_files_but_not_those_of_a_run_beside_it(home):
     beside = opened(home, "beside")
     with as_client(beside):
@@ -174,6 +177,7 @@ def test_a_round_shows_the_users_new_files_but_not_those_of_a_run_beside_it(home
         wait_until(Path("go").exists, "a file that appears within a round")
 
 
+@pytest.mark.costly
 def test_on_a_host_only_the_clients_that_write_get_a_folder_and_all_see_the_files_of_the_import(home):
     workspace = opened(home)
     with as_client(workspace, hosts=50):
@@ -217,6 +221,7 @@ def test_a_file_that_stays_shared_is_named_once_another_client_reads_it(home, mo
     assert warning.startswith(f"client-1 has read the same file that client-0 of {workspace.run} has written")
 
 
+@pytest.mark.costly
 def test_the_clients_of_one_pod_have_their_own_folders(home, monkeypatch):
     monkeypatch.setenv("HOME", str(home.parent))
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
@@ -232,6 +237,7 @@ def test_the_clients_of_one_pod_have_their_own_folders(home, monkeypatch):
         folders.leave_workspace()
 
 
+@pytest.mark.costly
 def test_a_trial_leaves_no_file_and_one_that_it_shares_is_named_by_the_run(home):
     with chdir(home), folders.trial_folder(config_of(0)):
         Path("cache").write_text("0")

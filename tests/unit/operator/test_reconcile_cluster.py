@@ -4,6 +4,8 @@ import asyncio
 from dataclasses import replace
 from functools import partial
 
+import pytest
+
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.conditions import finish
 from fedjob_operator._core.state.observed import PodRole
@@ -42,6 +44,7 @@ async def test_several_edits_at_once_cost_one_read(stage):
     assert stage.status.rounds.total == 5
 
 
+@pytest.mark.costly
 @within(playing)
 async def test_wake_ups_cost_no_read_and_no_write(stage):
     await asyncio.sleep(2 * CLUSTER.progress_seconds)

@@ -334,6 +334,7 @@ async def test_only_a_new_job_with_tls_gets_the_key_id_of_p256(has_tls, before, 
         assert {status.key_id for status in stage.store.written} == {after}
 
 
+@pytest.mark.costly
 @within(playing, job=FINISHED, platform=replace(CLUSTER, key_id="first"))
 async def test_operators_with_different_keys_also_back_off_from_a_finished_job(stage):
     """Otherwise each would answer the other's write at once by writing its own key into the status."""

@@ -58,6 +58,7 @@ def mutated(status, rng):
     return status
 
 
+@pytest.mark.costly
 @given(seed=st.integers(0, 2**64 - 1))
 @settings(max_examples=EXAMPLES, deadline=None)
 def test_every_status_yields_a_writable_decision(seed):

@@ -30,6 +30,7 @@ def test_the_list_describes_each_benchmark_once(capsys):
     assert sorted(listed) == sorted(set(NAMES))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", NAMES)
 def test_a_benchmark_prints_its_help(name, capsys):
     try:
@@ -53,6 +54,7 @@ def test_an_unknown_name_is_refused():
         main(["speed"])
 
 
+@pytest.mark.costly
 def test_the_documentation_names_only_listed_benchmarks(capsys):
     text = "\n".join(page.read_text(encoding="utf-8") for page in pages())
     commands = re.findall(r"-m bench\b(?: ([a-z][\w-]*))?([^`\n]*)", text)
@@ -106,6 +108,7 @@ def seeds(curve, spreads):
     ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("other", "agrees"),
     [((0.35, 0.805), True), ((0.6, 0.8), False), ((0.3, 0.77), False)],

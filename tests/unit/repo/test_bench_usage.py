@@ -25,6 +25,7 @@ sys.stdin.read()
 """
 
 
+@pytest.mark.costly
 def test_inherited_and_shared_pages_count_once():
     with subprocess.Popen([sys.executable, "-c", PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert [process.stdout.readline() for _ in range(2)] == [b"ready\n"] * 2

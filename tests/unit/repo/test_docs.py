@@ -25,6 +25,7 @@ def name(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("page", pages(), ids=name)
 def test_links_resolve(page):
     broken = []
@@ -56,6 +57,7 @@ def test_commands_exist(page):
     assert unknown == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("page", pages(), ids=name)
 def test_shell_blocks_are_valid_bash(page):
     for block in [*blocks(page, "sh"), *blocks(page, "bash")]:

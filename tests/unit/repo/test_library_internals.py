@@ -27,6 +27,7 @@ USES = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("user", "name", "members"), USES)
 def test_a_private_class_has_the_members_that_we_use(user, name, members):
     found = pkgutil.resolve_name(name)

@@ -101,6 +101,7 @@ def test_the_root_and_cli_are_the_same_distribution_with_all_programs():
     assert root.optional_dependencies == cli.optional_dependencies
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("extra", "names"),
     [

@@ -54,6 +54,7 @@ def test_a_pass_does_not_count_for_other_files(change):
     assert (run("good"), run("good")) == ((0, ["good"]), (0, []))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("read", "other"), list(pairwise(["docs/a.md", "docs/a.png", "docs/results/faults.json", "docs/a.md"]))
 )

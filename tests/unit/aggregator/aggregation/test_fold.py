@@ -49,6 +49,7 @@ def next_values(accumulator, begin, base, **scale):
     return narrowed(TensorSchema.of_arrays({"t": base}).tensors[0], mean + base)
 
 
+@pytest.mark.costly
 @given(UPDATES, SCALES, st.randoms(use_true_random=False))
 def test_sums_are_exact_in_any_order_and_in_any_blocks(updates, scale_bits, random):
     if not fits(updates, scale_bits):
@@ -60,6 +61,7 @@ def test_sums_are_exact_in_any_order_and_in_any_blocks(updates, scale_bits, rand
         assert folded(order, scale_bits, base, blocks=blocks)._sums.tolist() == expected
 
 
+@pytest.mark.costly
 @given(UPDATES, SCALES, hnp.arrays(st.sampled_from([np.dtype("<f4"), np.dtype("<f8")]), 7, elements=MODERATE))
 def test_the_mean_has_the_bits_of_the_reference_and_is_near_the_float64_mean(updates, scale_bits, base):
     total = sum(weight for _, weight in updates)
@@ -80,6 +82,7 @@ def test_the_mean_has_the_bits_of_the_reference_and_is_near_the_float64_mean(upd
     assert np.abs(mean - plain).max() <= 2.0**-scale_bits + 1e-6 * largest
 
 
+@pytest.mark.costly
 @given(
     st.lists(
         st.tuples(
@@ -110,6 +113,7 @@ def test_values_that_fit_cannot_overflow_together(value, weight, participants, s
         assert product > SUM_LIMIT * (1 - 2**-50) - 2 * participants * weight
 
 
+@pytest.mark.costly
 @given(hnp.arrays(np.float32, st.integers(0, 50), elements=FLOATS))
 def test_the_scan_finds_the_largest_absolute_value(values):
     bits = np.array(KERNELS.scan(values), np.uint32).view(np.float32)

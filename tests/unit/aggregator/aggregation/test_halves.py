@@ -18,6 +18,7 @@ def rounded(loops, values, dtype):
     return out
 
 
+@pytest.mark.costly
 @both_types
 @both_kernels
 def test_each_value_rounds_to_its_nearest_neighbour_and_a_tie_to_the_even_one(loops, dtype):
@@ -42,6 +43,7 @@ def test_a_value_beyond_float16_becomes_infinite(loops):
     assert rounded(loops, values, DType.F16).tolist() == [np.inf, -np.inf, np.inf]
 
 
+@pytest.mark.costly
 @both_types
 @both_kernels
 def test_the_difference_is_that_to_the_rounded_base(loops, dtype):

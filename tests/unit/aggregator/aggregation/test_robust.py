@@ -105,6 +105,7 @@ def strategy(name):
     return {"name": name.partition(",")[0], "parameters": STRATEGIES[name]}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("clients", [CLIENTS, 8])
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_model_matches_the_paper_and_rejected_clients_are_listed(name, clients, tmp_path):
@@ -122,6 +123,7 @@ async def test_the_model_matches_the_paper_and_rejected_clients_are_listed(name,
     assert all(item["evidence"]["distance"] > item["evidence"]["limit"] > 0 for item in outliers)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_the_order_of_arrival_does_not_matter(name, tmp_path):
     updates = deltas()
@@ -175,6 +177,7 @@ async def test_a_full_spool_disk_ends_the_attempt_with_a_reason(api, monkeypatch
     assert (await commit(api, deltas(), strategy=strategy("Median"), attempt=2))["record"]["attempt"] == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", STRATEGIES)
 async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
     updates = deltas()
@@ -192,6 +195,7 @@ def test_the_working_set_is_bounded_for_any_number_of_updates(tmp_path):
     updates.stop()
 
 
+@pytest.mark.costly
 @given(
     hnp.arrays(np.float32, st.tuples(st.integers(1, 9), st.just(4)), elements=st.floats(-100, 100, width=32)),
     st.sampled_from([Median(), TrimmedMean(trim_fraction=0.0), TrimmedMean(trim_fraction=0.3)]),

@@ -89,6 +89,7 @@ async def train(folder, strategy, rounds, *, first=1, boot_id="boot", order=(0, 
         return records, {name: array.copy() for name, array in arrays.items()}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("name", "given"), CASES)
 async def test_the_model_matches_the_paper(name, given, tmp_path):
     records, model = await train(tmp_path, {"name": name, "parameters": given}, ROUNDS)
@@ -99,6 +100,7 @@ async def test_the_model_matches_the_paper(name, given, tmp_path):
     assert len({record["digest"] for record in records}) == ROUNDS
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("name", "given"), CASES)
 async def test_the_optimizer_resumes_after_a_restart_in_any_arrival_order(name, given, tmp_path):
     strategy = {"name": name, "parameters": given}

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from fedjob_aggregator._federation.admission import Demand, admit
 
 SITES = "abcde"
@@ -44,6 +46,7 @@ def disturbed(random, limits):
     return [replace(each, held=active.get(uid, each).held) for uid, each in asked.items()]
 
 
+@pytest.mark.costly
 def test_every_job_ends_although_new_ones_keep_coming():
     for seed in range(60):
         random = Random(seed)

@@ -18,6 +18,7 @@ async def greet(hub, authority):
     return await call("GET", f"{hub.settings.url}/health", ssl=trusting(authority))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
 async def test_every_earlier_authority_verifies_the_hub(tmp_path, host):
     async with Hub(tmp_path, f"https://{host}") as hub:

@@ -160,6 +160,7 @@ async def test_repeated_requests_neither_write_nor_wake(hub, monkeypatch):
         await waiting
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("writes", [0, 1])
 async def test_nothing_counts_before_it_is_stored(hub, monkeypatch, writes):
     (north,) = await hub.sites("north")

@@ -193,6 +193,7 @@ async def test_a_wrong_request_is_refused_and_not_stored(hub, ada):
     assert len((await ada.get("risk/requests", RequestList)).requests) == 1
 
 
+@pytest.mark.costly
 async def test_open_and_recent_requests_are_limited(hub, ada):
     requests = [await ada.ask() for _ in range(project_api.MAX_OPEN_PER_RESEARCHER)]
     with refused("ada has 10 unfinished analyses"):
@@ -218,6 +219,7 @@ async def test_a_request_serves_only_the_one_job_that_was_signed(hub, sites, ada
     assert (await ada.view(request)).state == "Failed"
 
 
+@pytest.mark.costly
 async def test_one_job_of_a_project_runs_and_an_exception_holds_up_none(hub, sites, ada):
     await propose(hub, sites, name="other")
     exception = await ada.ask(exception="a rare disease")
@@ -278,6 +280,7 @@ async def readable(person):
     return [request.number for request in requests], [request.number for request in requests if request.files]
 
 
+@pytest.mark.costly
 async def test_a_barred_researcher_reads_nothing_that_ends_after_the_bar(hub, sites, ada):
     bob = await researcher(hub, "bob")
     await propose(hub, sites, researchers=["ada", "bob"])
@@ -344,6 +347,7 @@ async def test_a_removed_researcher_is_out_until_the_sites_approve_them_again(hu
     assert not (await again.get("risk", ProjectView)).removed
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_early", [True, False])
 async def test_an_ended_project_keeps_its_reports_and_takes_nothing_more(hub, sites, ada, is_early):
     await propose(hub, sites, until=hub.began.date())
@@ -379,6 +383,7 @@ async def test_the_hub_signs_a_manifest_only_for_a_listed_coordinator_also_after
     assert (await sites[0].job()).request.id != signed.id
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("file", ["researchers.json", "projects/risk/project.json", "projects/risk/1/report.json"])
 async def test_a_lost_file_is_named_at_the_start(hub, sites, ada, tmp_path, file):
     request = await ada.ask()
@@ -400,6 +405,7 @@ async def test_the_folder_of_a_released_hub_opens_whole_and_takes_a_project(tmp_
         assert [site.name for site in proposed.sites] == [site.name for site in view.sites if site.key]
 
 
+@pytest.mark.costly
 async def test_an_added_researcher_reads_nothing_until_all_sites_have_approved(hub, sites, ada):
     request = await ada.ask()
     await start(hub, sites, request)

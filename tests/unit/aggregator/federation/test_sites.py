@@ -50,6 +50,7 @@ async def test_a_site_keeps_key_offer_and_decisions_until_another_key_joins(hub)
     assert await hub.verdicts() == ["Unanswered"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("end", ["removed", "unlisted", "left", "new key"])
 async def test_credential_and_pass_outlast_a_restart_but_not_the_membership(hub, end):
     (north,) = await hub.sites("north")

@@ -69,6 +69,7 @@ async def test_the_folder_is_private_and_locked(hub):
         HubFolder(hub.folder, lock_seconds=0)
 
 
+@pytest.mark.costly
 async def test_a_volume_of_another_user_is_accepted(tmp_path, monkeypatch):
     (tmp_path / "lost+found").mkdir()
     monkeypatch.setattr(Path, "chmod", Mock(side_effect=PermissionError))

@@ -94,6 +94,7 @@ async def test_model_downloads_support_range_and_conditional_requests(api):
     assert (status, body, headers["ETag"]) == (304, b"", etag)
 
 
+@pytest.mark.costly
 async def test_the_openapi_document_describes_every_route(api):
     document = await api.get("/openapi.json")
     references = set(re.findall(r'"\$ref": "([^"]+)"', json.dumps(document)))

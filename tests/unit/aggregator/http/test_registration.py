@@ -163,6 +163,7 @@ def test_all_external_clients_of_a_job_may_register(monkeypatch, options, expect
     assert served == [expected]
 
 
+@pytest.mark.costly
 async def test_a_leaving_member_is_absent_at_once_even_if_its_last_poll_ends_later(api):
     await register(api)
     last = await waiting_poll(api, seconds=3)
@@ -274,6 +275,7 @@ async def test_cross_site_registration_is_rejected(api):
     assert (await register(api, Origin="http://evil.example"))[0] == 403
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("field", ["boot_id", "group"])
 @pytest.mark.parametrize("value", ["", "x" * 254, 7, "ü", "a\nb"])
 async def test_an_invalid_name_is_rejected_with_its_field(api, field, value):

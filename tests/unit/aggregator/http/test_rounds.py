@@ -4,6 +4,7 @@ import asyncio
 import json
 
 import numpy as np
+import pytest
 
 from fedjob_aggregator._storage.disk import Disk
 from fedjob_operator._api.types import MAX_CLIENTS
@@ -158,6 +159,7 @@ async def test_a_full_disk_refuses_a_claim_and_an_evaluation_until_there_is_room
     assert (await api.call("PUT", **call))[0] == 200
 
 
+@pytest.mark.costly
 async def test_a_round_opens_with_the_maximum_number_of_participants(tmp_path):
     longest = [{"client": 1_000_000 - index, "name": f"{index:x>253}"} for index in range(MAX_PARTICIPANTS)]
     counts = {"clientsPerRound": MAX_PARTICIPANTS, "minReports": MAX_PARTICIPANTS}

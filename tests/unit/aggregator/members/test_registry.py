@@ -212,6 +212,7 @@ async def test_new_clients_replace_lost_ones_in_a_waiting_session(registry):
     assert registry.index_of("boot-0") == 3, "a late client gets a different index"
 
 
+@pytest.mark.costly
 @given(st.lists(st.tuples(st.sampled_from("rh"), st.integers(0, 6), st.integers(0, 2), st.floats(0, 20)), max_size=60))
 def test_indices_are_unique_and_limits_hold(events):
     registry = a_registry(("a", 0, 2, None), ("b", 2, 1, None), most=5, per_host=2)

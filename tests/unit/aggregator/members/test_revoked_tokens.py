@@ -67,6 +67,7 @@ async def test_a_member_is_locked_out_once_its_token_changes(tmp_path, event, ch
         assert await join(api, "new") == (201 if change == "replaced" else 401)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("method", "path"), ROUTES)
 async def test_a_removed_member_cannot_stay_by_not_polling(tmp_path, method, path):
     async with after("restart", tmp_path, named(tmp_path)) as api:

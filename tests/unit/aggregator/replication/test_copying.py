@@ -137,6 +137,7 @@ def content(store):
     return store.newest, log, manifest.best, files.get(f"round-{ROUNDS - 1:06d}.safetensors")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("initial_state", INITIAL_STATES)
 def test_after_a_crash_at_any_operation_the_folder_opens_and_is_copied_again(initial_state, leader, tmp_path):
     template = INITIAL_STATES[initial_state](tmp_path / "template")

@@ -40,6 +40,7 @@ def test_a_small_round_is_whole():
     assert fitting_view(done).record == done
 
 
+@pytest.mark.costly
 def test_the_most_clients_and_metrics_keep_their_warnings():
     usual = {"metrics": METRICS, "machine": "m" * 256, "notices": ("NotDeterministic", "Rounded"), "labels": (9,) * 100}
     contributors = [contribution(client).model_copy(update=usual) for client in CLIENTS]
@@ -64,6 +65,7 @@ def test_the_most_clients_and_metrics_keep_their_warnings():
     assert MAX_JSON_BODY_BYTES < len(report.model_dump_json(by_alias=True)) < MAX_EVALUATION_BYTES
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("are_alike", [True, False])
 def test_the_most_failures_keep_their_reasons_and_the_telling_messages(are_alike):
     failures = [failure(client, message=f"{0 if are_alike else client}".ljust(MAX_MESSAGE, "誤")) for client in CLIENTS]

@@ -285,6 +285,7 @@ class SecureHistory(History):
         super().commit(attempt, fails=fails)
 
 
+@pytest.mark.costly
 def test_a_secure_sum_is_committed_only_with_every_input_and_seed_of_its_roster():
     seen = Counter()
     for seed in range(HISTORIES // 4):
@@ -296,6 +297,7 @@ def test_a_secure_sum_is_committed_only_with_every_input_and_seed_of_its_roster(
     assert seen["forbidden"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("block", range(4))
 def test_every_round_is_committed_once_and_in_order_with_what_was_folded(block):
     seen = Counter()

@@ -67,6 +67,7 @@ async def committed(folder, bodies, changes, **options):
         return record["digest"], record["judgements"]
 
 
+@pytest.mark.costly
 @KINDS
 @pytest.mark.parametrize("strategy", [{}, {"parameters": {"clipNorm": 8}}, {"name": "Median"}], ids=str)
 async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, kind, strategy):

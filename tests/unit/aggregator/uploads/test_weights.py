@@ -79,6 +79,7 @@ async def run_round(api, number, forms, largest=0.0, **changes):
     return (await api.wait(number))["record"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("clients", "largest", "strategy", "settings"),
     [
@@ -104,6 +105,7 @@ async def test_weights_give_the_digest_of_differences_in_half_the_bytes(tmp_path
     assert halved < 0.51 * whole
 
 
+@pytest.mark.costly
 async def test_the_fused_kernel_gives_the_digest_of_the_general_way(tmp_path, monkeypatch):
     averaged, calls = kernels.averaged, []
     monkeypatch.setattr(kernels, "averaged", lambda *arguments: calls.append(1) or averaged(*arguments))
@@ -161,6 +163,7 @@ async def test_a_download_continues_at_any_byte_of_the_same_file(tmp_path):
         assert (await api.call("GET", "/v1/models/0", headers=rest | {"If-Range": '"other"'}))[:2] == (200, whole)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("form", [HALVED, ModelForm(needs_digest=False)], ids=["halves", "whole"])
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_a_checkpoint_that_the_disk_has_damaged_is_refused(tmp_path, form, restarts):
@@ -223,6 +226,7 @@ async def test_a_job_without_halves_refuses_weights(tmp_path):
         assert (await send(api, 1, 0, update))[1]["code"] == "wrong-dtype"
 
 
+@pytest.mark.costly
 async def test_a_client_reads_its_weights_as_their_difference(tmp_path):
     async with running(tmp_path) as api:
         await start(api)

@@ -34,6 +34,7 @@ def returning(expression, head="class T:"):
     return f"{head}\n    def f(self):\n        return {expression}"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "cells",
     [

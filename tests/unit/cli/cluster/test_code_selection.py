@@ -98,6 +98,7 @@ def test_only_unconditional_imports_are_certain(tmp_path):
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("image", ["client", "client-torch", "aggregator"])
 def test_the_known_modules_are_those_of_the_image(image):
     on_linux = r"(?m)^([\w-]+)==(?!\S+ ; sys_platform == 'win32' \\)"

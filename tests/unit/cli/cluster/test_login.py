@@ -84,6 +84,7 @@ def test_threads_share_one_renewal(scene):
     assert len(scene.plugin_calls()) == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", ["token", "certificate"])
 def test_expired_and_refused_credentials_are_renewed(scene, connect, kind, monkeypatch):
     first, *others = ({"token": name} if kind == "token" else scene.issued(name) for name in "abc")

@@ -154,6 +154,7 @@ def test_a_secure_job_gets_hosts_enough_for_every_selection():
     assert 10 < size < chosen({"replicas": 1000}, **policy)["a"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cores", [1, 2, 128])
 @pytest.mark.parametrize("least", [3, 40])
 def test_packing_leaves_a_secure_job_valid(cores, least):

@@ -134,6 +134,7 @@ def test_every_field_of_the_spec_is_tried():
     assert list(unlisted(FederatedJobSpec)) == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("field", HONOURED)
 def test_a_session_has_the_value_of_the_manifest(tmp_path, field):
     needed = {"privacy.secureAggregation": "{}"} if field == "privacy.columns" else {}

@@ -165,6 +165,7 @@ def test_a_draft_that_could_not_run_is_refused(given, message):
         drafted(**given)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("south", "message"),
     [

@@ -79,6 +79,7 @@ def test_a_request_asks_of_the_sites_what_the_drafted_manifest_does(options):
     )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("changes", "cause"),
     [

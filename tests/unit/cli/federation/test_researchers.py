@@ -140,6 +140,7 @@ async def test_a_researcher_connects_through_a_proxy(hub, proxy, monkeypatch):  
     await command(LOGIN)
 
 
+@pytest.mark.costly
 async def test_a_researcher_follows_a_rotation_and_is_locked_out_by_removal(hub, sites):
     project = await opened()
     await coordinator("rotate heart")
@@ -168,6 +169,7 @@ async def test_a_project_shows_its_columns_and_the_site_that_has_to_upgrade(hub,
         fedjob.Federation("heart").catalogue()
 
 
+@pytest.mark.costly
 async def test_fit_says_for_whom_it_waits_and_outlasts_the_hub(hub, sites, caplog, monkeypatch):
     async def until_told(words):
         await async_wait_until(lambda: words in caplog.text or (fitting.done() and fitting.result()), words)
@@ -191,6 +193,7 @@ async def test_fit_says_for_whom_it_waits_and_outlasts_the_hub(hub, sites, caplo
     assert failed.value.reason == "Why"
 
 
+@pytest.mark.costly
 async def test_an_analysis_goes_on_after_a_timeout_until_it_is_cancelled(sites):
     project = await opened()
     with pytest.raises(fedjob.WaitTimeoutError, match=r"waits for north, south, east.*report\(1\)"):
@@ -202,6 +205,7 @@ async def test_an_analysis_goes_on_after_a_timeout_until_it_is_cancelled(sites):
         await asyncio.to_thread(project.report, 1)
 
 
+@pytest.mark.costly
 async def test_a_wrong_call_sends_nothing(sites):
     project = await opened()
     for arguments, message in [
@@ -215,6 +219,7 @@ async def test_a_wrong_call_sends_nothing(sites):
     assert not await asyncio.to_thread(project.analyses)
 
 
+@pytest.mark.costly
 async def test_a_coordinator_asks_under_their_login_if_the_project_lists_it(sites, monkeypatch):
     monkeypatch.chdir("../hub")
     assert "as ada" in repr(await opened())

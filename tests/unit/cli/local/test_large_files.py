@@ -58,6 +58,7 @@ def test_a_large_file_takes_no_memory_and_outlives_its_name(tmp_path):
     assert peak < len(CONTENT) / 4
 
 
+@pytest.mark.costly
 def test_a_large_download_takes_little_memory(download):
     for size in (0, 1000, 1001):
         assert download(size) == CONTENT[:size]

@@ -51,6 +51,7 @@ def test_sites_are_compared_by_a_plain_main_effect_only(terms, expected):
     assert has_single_effect(StudyParameters(formula=f"y ~ {terms}", by="arm")) is expected
 
 
+@pytest.mark.costly
 @given(st.lists(st.text() | st.text("a2-", max_size=60), max_size=5))
 def test_names_of_groups_are_valid_and_distinct(stems):
     names = group_names([Path(f"{stem}.csv") for stem in stems * 2])
@@ -64,6 +65,7 @@ def test_text_stays_text_in_values_and_comments(texts):
     assert read_documents(manifest_text(document, texts, texts)) == [document]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

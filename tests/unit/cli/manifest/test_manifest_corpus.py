@@ -26,6 +26,7 @@ def test_a_valid_manifest_is_read(path):
     assert FederatedJob.from_document(dump(job)) == job
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("path", INVALID, ids=lambda path: path.stem)
 def test_an_invalid_manifest_is_refused_for_its_one_reason(path):
     marker, _, expected = path.read_text(encoding="utf-8").splitlines()[0].partition("expect: ")

@@ -77,6 +77,7 @@ json_values = st.recursive(
 )
 
 
+@pytest.mark.costly
 @given(st.dictionaries(words, json_values, max_size=3))
 def test_json_is_read_as_json(document):
     assert read(json.dumps(document, ensure_ascii=False)) == document
@@ -103,6 +104,7 @@ FRAGMENTS += [
 ]
 
 
+@pytest.mark.costly
 @settings(max_examples=300)
 @given(st.lists(st.sampled_from(FRAGMENTS), max_size=12).map("".join))
 def test_any_text_gives_json_or_a_one_line_error(text):

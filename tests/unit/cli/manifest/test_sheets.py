@@ -1,5 +1,7 @@
 """The error for a workbook with several sheets names an option that works."""
 
+import pytest
+
 from fedjob_client._federation.offer.warnings import in_policy_terms
 from tests.integration.steering import invoke
 from tests.unit.client.datasets.test_reading import workbook
@@ -7,6 +9,7 @@ from tests.unit.client.datasets.test_reading import workbook
 OPTION = "--set spec.data.parameters.sheet=NAME"
 
 
+@pytest.mark.costly
 def test_the_suggested_option_chooses_the_sheet(tmp_path):
     rows = [["age", "ill"], *([30 + row % 37, row % 2] for row in range(80))]
     (tmp_path / "a.xlsx").write_bytes(workbook(rows, rows))

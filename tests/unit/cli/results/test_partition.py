@@ -56,6 +56,7 @@ def test_the_skew_of_labels_is_their_mean_distance_from_the_whole(shares, distan
     assert label_distance(shares) == (None if distance is None else pytest.approx(distance))
 
 
+@pytest.mark.costly
 def test_the_plot_has_a_bar_for_each_client_with_its_classes_in_proportion(tmp_path):
     file = tmp_path / "out.png"
     draw(Survey(clients=(a_share(0, 300, 100), a_share(1, 0, 50))), file, title="job")

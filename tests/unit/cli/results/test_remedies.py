@@ -70,6 +70,7 @@ def described(job, what, document, role=PodRole.CLIENT):
     return description(job, "j", at(600))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seconds", [0, 600, 100_000])
 @pytest.mark.parametrize("reason", sorted(set(Reason) - HEALTHY))
 def test_each_reason_keeps_its_remedy_however_slow_the_round_is(reason, seconds):

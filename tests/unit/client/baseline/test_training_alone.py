@@ -20,6 +20,7 @@ def two(trainer=None, **values):
     return a_host_config(trainer, **{"hosts": 2} | values)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "values",
     [

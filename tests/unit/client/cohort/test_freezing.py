@@ -26,6 +26,7 @@ def read(clinic, **wanted):
     return read_table(clinic.projects / "risk" / COHORT_FILE, FileFormat(), Wanted(**wanted))
 
 
+@pytest.mark.costly
 @pytest.mark.cold
 def test_only_the_sample_is_stored_with_its_flow(tmp_path):
     clinic = Clinic(tmp_path, group="mrn")

@@ -31,6 +31,7 @@ def assert_gone(clinic):
         assert trace not in clinic.stored_bytes()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("source", ["same", "without the patient", "gone"])
 @pytest.mark.parametrize(("group", "words"), [("mrn", [ID]), ("mrn", VALUES), (None, VALUES)])
 def test_the_patient_leaves_every_cohort_and_never_returns(tmp_path, group, words, source):

@@ -81,6 +81,7 @@ def test_clients_that_every_draw_leaves_empty_get_one_example_each(scheme, caplo
     assert f"{scheme} left 9 of 10 clients without an example" in caplog.text
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("count", "alpha"), [(100, 0.01), (1000, 0.1), (10_000, 0.1), (50_000, 0.1)])
 def test_many_skewed_clients_all_have_examples_and_stay_skewed(count, alpha):
     labels, config = np.arange(50_000) % 10, a_config(PartitionScheme.DIRICHLET, count=count, alpha=alpha)

@@ -174,12 +174,14 @@ def value(host, index, number):
     return np.frombuffer(host.call(index, partial(trained, BASE, number), step=(number, 0))["w"], np.float32)[0]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("trainer", [None, Stateless])
 def test_a_trainer_without_state_writes_nothing(tmp_path, trainer):
     assert_same_on_hosts(a_host_config(trainer), tmp_path)
     assert state_files(tmp_path) == []
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("trainer", [Counter, Toggling, Seeding, Sampling, Slotted])
 def test_state_belongs_to_the_client_and_outlasts_its_host(tmp_path, trainer, caplog):
     assert_same_on_hosts(a_host_config(trainer), tmp_path)
@@ -194,11 +196,13 @@ def test_personal_layers_belong_to_the_client(tmp_path, has_folder):
     assert_same_on_hosts(a_host_config(model={"name": "mlp", "exclude": ["w2"]}), tmp_path if has_folder else None)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("trainer", [Counter, Seeding])
 def test_without_a_folder_state_stays_in_memory(trainer):
     assert_same_on_hosts(a_host_config(trainer), None)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("trainer", "name"), [(Generating, "batches"), (Closing, "count"), (Viewing, "flat"), (Overwriting, "data")]
 )

@@ -65,6 +65,7 @@ def train(host, index, number=1, base=BASE):
     return host.call(index, partial(trained, base, number), step=(number, 0))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("trainer", [None, Stateless, Reseeding])
 def test_a_guest_gives_the_update_of_its_own_process_and_leaves_nothing(trainer, tmp_path):
     config = a_host_config(trainer, stateless=trainer is not None)
@@ -81,6 +82,7 @@ def test_a_guest_whose_algorithm_has_a_cache_does_not_stay_in_memory(tmp_path):
     assert set(host._residents) == {1, 2}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("trainer", "finding"),
     [
@@ -115,6 +117,7 @@ class Watched(Stateless):
         return 1
 
 
+@pytest.mark.costly
 def test_a_file_that_the_user_adds_during_a_training_is_no_state(tmp_path):
     home = tmp_path.resolve() / "project"
     home.mkdir()

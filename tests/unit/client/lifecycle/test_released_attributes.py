@@ -64,6 +64,7 @@ def train(kind, folder, number):
         return host.call(0, partial(trained, initial_model(config), number), step=(number, 0))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
 @pytest.mark.parametrize("kind", [Holding, Extending])
 def test_a_released_state_continues_like_a_current_one(kind, release, tmp_path):

@@ -104,6 +104,7 @@ def value(client, number, *, kind=0, error=None):
     return client.call(1, partial(_train, number, error), step=(number, kind))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("trainer", [Inferred, Explicit, Drawing])
 def test_a_new_process_or_a_host_continues_where_the_client_was(tmp_path, trainer):
     calm = a_client(trainer, tmp_path / "calm")
@@ -119,6 +120,7 @@ def test_explicit_state_belongs_to_each_client_of_a_host(tmp_path):
     assert_same_on_hosts(a_host_config(Explicit), tmp_path)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("has_folder", [True, False])
 @pytest.mark.parametrize("trainer", [Inferred, Explicit])
 def test_a_repeated_failed_cancelled_or_late_step_leaves_no_trace(tmp_path, trainer, has_folder):

@@ -26,6 +26,7 @@ def gradient_of(model, params, x, y):
     return out, model.gradient(params, x, y, out)
 
 
+@pytest.mark.costly
 @settings(max_examples=30, deadline=None)
 @given(
     count=st.integers(1, 40),

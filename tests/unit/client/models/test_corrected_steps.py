@@ -30,6 +30,7 @@ def test_rounds_equal_the_loop_of_the_paper(name, weighting, rounds, momentum):
     assert_as_in_the_paper(trainers(), orders, name, weighting, rounds, momentum)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("participants", [None, lambda number: {0, 1, 2} - {number % 3}], ids=["all", "two of three"])
 def test_scaffold_reaches_the_pooled_optimum_where_fedavg_drifts(participants):
     x, y = map(np.concatenate, zip(*map(rows_of, range(3)), strict=True))

@@ -141,6 +141,7 @@ def test_full_batches_with_and_without_the_gram_form_agree_with_the_plain_loop(f
     assert np.abs(np.append(trained["w"], trained["b"]) - expected).max() <= 1e-9 * np.abs(expected).max()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("examples", "features", "scale"), [(1, 1, 1.0), (511, 3, 1.0), (513, 10, 30.0), (2000, 4, 1e-3)]
 )

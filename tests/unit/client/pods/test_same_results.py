@@ -34,6 +34,7 @@ NOISY = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.slow] * (name != "Scaffold")) for name in JOBS])
 async def test_a_new_pod_for_each_step_gives_the_results_of_a_process(tmp_path, name):
     async with job_at(tmp_path / "process", pods=False, **JOBS[name]) as job:
@@ -43,6 +44,7 @@ async def test_a_new_pod_for_each_step_gives_the_results_of_a_process(tmp_path, 
         assert job.pods.started == 7
 
 
+@pytest.mark.costly
 async def test_a_pod_that_is_killed_in_a_training_is_replaced(tmp_path):
     kills_itself = f"""
         if config.round == 2 and os.path.exists(mark := {str(tmp_path / "kill")!r}):
@@ -63,6 +65,7 @@ async def test_a_pod_that_is_killed_in_a_training_is_replaced(tmp_path):
         assert not (job.site.mandate.folder / "running").exists()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("ending", "reason"), [(Ending.CRASHED, "Crashed"), (Ending.OUT_OF_MEMORY, "OOMKilled")])
 async def test_three_crashes_fail_the_step(tmp_path, ending, reason):
     async with job_at(tmp_path, TRAINER.replace("self.speed = self.speed /", "os._exit(1) /")) as job:
@@ -72,6 +75,7 @@ async def test_three_crashes_fail_the_step(tmp_path, ending, reason):
         assert (job.member.last["reason"], job.pods.started) == (reason, 3)
 
 
+@pytest.mark.costly
 async def test_the_member_charges_each_training_and_stops_at_the_budget(tmp_path):
     async def epsilons(job):
         assert await job.member.take() is None
@@ -89,6 +93,7 @@ async def test_the_member_charges_each_training_and_stops_at_the_budget(tmp_path
     assert len(expected[0]) > 1
 
 
+@pytest.mark.costly
 async def test_a_pod_in_a_queue_is_waited_for(tmp_path, monkeypatch):
     monkeypatch.setattr(service, "POD_SECONDS", 0.05)
     async with job_at(tmp_path) as job:
@@ -112,6 +117,7 @@ async def test_a_member_that_stops_gives_up_its_place_in_the_queue(tmp_path, mon
     assert (job.pods.started, read_wait(job.site.mandate.folder)) == (0, None)
 
 
+@pytest.mark.costly
 async def test_a_pod_with_the_only_copy_of_a_state_stays_until_the_job_ends(tmp_path):
     code = TRAINER.replace(
         "self.speed = self.speed /", "self.rows = (row for row in range(9)); self.speed = self.speed /"

@@ -80,6 +80,7 @@ async def test_a_wrong_answer_fails_its_round_and_tells_the_server_nothing(tmp_p
         assert await job.round(2) == "NonFiniteError"
 
 
+@pytest.mark.costly
 async def test_the_member_filters_metrics_again(tmp_path):
     code = changed(tmp_path) + "pod_job.SitePolicy.shown = lambda _, metrics: dict(metrics)"
     told = f"metrics=dict(loss=1, age=77), epochs=[dict(age=77)], notices=[{SECRET!r}], spending=dict(epsilon=7)"
@@ -91,6 +92,7 @@ async def test_the_member_filters_metrics_again(tmp_path):
     assert (contribution["epochs"], contribution.get("notices"), contribution.get("spending")) == ([], None, None)
 
 
+@pytest.mark.costly
 async def test_a_site_may_send_the_messages_of_errors(tmp_path):
     (tmp_path / "answer").write_text("fail(KeyError(SECRET))")
     async with job_at(tmp_path, changed(tmp_path), policy={"report": {"errors": "message"}}) as job:
@@ -98,6 +100,7 @@ async def test_a_site_may_send_the_messages_of_errors(tmp_path):
         assert f"KeyError: '{SECRET}'" in await job.round(1)
 
 
+@pytest.mark.costly
 async def test_an_update_that_was_not_charged_stays_at_the_site(tmp_path):
     (tmp_path / "answer").write_text("update()")
     code = changed(tmp_path) + "from fedjob_client._tasks import training\n"

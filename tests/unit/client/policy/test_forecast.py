@@ -104,6 +104,7 @@ def test_a_job_with_two_workloads_is_refused_although_neither_objects(tmp_path, 
         permitted(a_member(tmp_path, bases=["lab/tiny"]).site, TUNING.model_copy(update=BOOSTING))
 
 
+@pytest.mark.costly
 def test_the_policies_of_workloads_import_neither_a_program_nor_numpy():
     program = "import sys, fedjob_protocol._policy.workload as parts; parts.all_policies(); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()

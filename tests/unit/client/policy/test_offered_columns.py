@@ -91,6 +91,7 @@ def test_a_mistake_is_named_as_the_policy_has_it(tmp_path, old, new, problem):
     assert "federationRule" not in str(caught.value)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("terms", "values"),
     [

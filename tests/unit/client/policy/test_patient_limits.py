@@ -34,6 +34,7 @@ SIMILAR = "statistics.allowSimilarRows: "
 TRAINERS = ["builtin:logistic", "builtin:linear", "builtin:cox"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "parameters"),
     [
@@ -74,6 +75,7 @@ def test_rows_of_few_patients_are_not_described(tmp_path, job, figure):
     assert Member(tmp_path, columns, entry=GROUP).join(job).trainer.site.frame.consent.withholds(figure)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("entry", [{}, {"ignore": ["patient_id"]}, {"offer": ["pulse", "diet", "age"]}])
 @pytest.mark.parametrize("having", [4, 5])
 def test_a_withheld_column_still_counts_and_stays_unnamed(tmp_path, entry, having):
@@ -194,6 +196,7 @@ def answer_as(name, folder, columns, rows=slice(None), **entry):
     return member.answer(job.model_copy(update={"data": job.data.model_copy(update={"name": name})}))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("export", ["same", "updated", "renumbered", "more visits"])
 def test_the_history_counts_the_patients_who_have_left(tmp_path, export):
     assert answer_as("first", tmp_path, visits(), **GROUP) == ACCEPTED
@@ -271,6 +274,7 @@ def test_a_described_column_confirms_no_guess_at_its_rare_value(tmp_path):
     assert member.answer("ill ~ cause", describe=["cause"]).startswith(SMALL)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cells", [("1", "0"), ("rabies", "none"), ("7.5", "")])
 def test_a_described_column_does_not_tell_the_size_of_its_small_group(tmp_path, cells):
     def summary(having):

@@ -69,6 +69,7 @@ class Member:
         return "accepted"
 
 
+@pytest.mark.costly
 @every_path
 @pytest.mark.parametrize("column", [*IDENTIFYING, "tag"])
 def test_an_identifying_column_is_no_outcome_whatever_value_is_asked_for(tmp_path, column, path):
@@ -78,6 +79,7 @@ def test_an_identifying_column_is_no_outcome_whatever_value_is_asked_for(tmp_pat
     assert answer.startswith(f"RefusedBySite: data: column {column!r} has ")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("column", IDENTIFYING)
 def test_no_other_setting_makes_a_job_use_an_identifying_column(tmp_path, column):
     member, label = Member(tmp_path, column), {"label": "ill", "positive": [1]}
@@ -128,6 +130,7 @@ def test_a_typing_error_is_not_taken_for_an_identifier(tmp_path):
         member.join({"numeric": ["pulse"]})
 
 
+@pytest.mark.costly
 @every_path
 @pytest.mark.parametrize(
     ("column", "rare", "absent", "common"),

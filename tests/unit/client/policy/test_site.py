@@ -129,6 +129,7 @@ def test_a_server_cannot_declare_a_site_stateless(policy):
         permitted(read_site(policy), wanted(stateless=True))
 
 
+@pytest.mark.costly
 def test_none_of_10_000_generated_jobs_bypasses_the_policy(policy, tmp_path):
     site, draw, accepted = read_site(policy), random.Random(17), []
     for _ in range(10_000):

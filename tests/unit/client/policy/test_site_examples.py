@@ -38,6 +38,7 @@ def test_a_job_learns_the_classes_but_no_file_and_no_other_column(tmp_path):
         assert word not in scans.model_dump_json() + notes.model_dump_json()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_strict", [True, False])
 @pytest.mark.parametrize(
     ("data", "parameters"),

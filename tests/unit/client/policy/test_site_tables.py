@@ -87,6 +87,7 @@ def test_a_policy_may_merge_entries_and_name_a_column_y(offer):
     assert permitted(site, asking()).data.parameters == {"label": "y"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("problem", EXCESSIVE)
 def test_policies_and_manifests_are_read_within_limits(tmp_path, problem):
     (tmp_path / "file").write_text(EXCESSIVE[problem], encoding="utf-8")

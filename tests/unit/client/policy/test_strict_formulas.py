@@ -20,6 +20,7 @@ def member(tmp_path_factory):
     return Member(tmp_path_factory.mktemp("site"), columns)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [
@@ -40,6 +41,7 @@ def test_an_ordinary_study_is_accepted(member, formula, settings):
     assert member.answer(formula, **settings) == ACCEPTED
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "named"),
     [

@@ -29,6 +29,7 @@ def remembering(folder, columns=None, **policy):
     return Member(folder, columns or patients() | {"pulse": with_gaps(9)}, remembers=True, trainers=TRAINERS, **policy)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("gaps", [0, 1, 4, 5])
 def test_rows_are_the_same_as_before_or_differ_by_a_whole_cell(tmp_path, gaps):
     member = remembering(tmp_path, patients() | {"pulse": with_gaps(*range(gaps))})

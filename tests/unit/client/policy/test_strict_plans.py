@@ -29,6 +29,7 @@ def member(tmp_path_factory):
     return Member(tmp_path_factory.mktemp("site"), columns(), statistics={"allowSiteEstimates": False})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("entry", [{}, {"group": "visitor"}])
 def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
     models = {
@@ -42,6 +43,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
         assert member.answer("ill ~ arm", by="arm", derived={"older": "age >= 50"}, models=models) == ACCEPTED
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("model", "cause"),
     [
@@ -90,6 +92,7 @@ def test_a_derived_column_in_table_one_is_checked_like_a_term(member, definition
     assert member.answer("ill ~ arm", by="arm", derived={"score": definition}, describe="score").startswith(SMALL)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("first", "second"),
     [

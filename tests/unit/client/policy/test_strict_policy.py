@@ -98,6 +98,7 @@ def test_its_events_and_held_out_rows_bind_a_study(tmp_path):
     assert "positive is set by the site" in member.answer("I(ward == 'west') ~ age")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("entry", [{"ignore": ["ward", "chart"]}, {"offer": ["ill", "age"]}])
 def test_a_withheld_column_does_not_exist_for_jobs(tmp_path, entry):
     member = Member(tmp_path, entry=entry, trainers=["builtin:logistic"])
@@ -198,6 +199,7 @@ def test_only_a_stated_refusal_of_site_estimates_covers_the_baseline(tmp_path, t
     assert Member(tmp_path, require=demand()).answer(masked(f"ill ~ age + {term}")) == ACCEPTED
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("entry", [{"ignore": ["ward"]}, {"offer": ["ill", "age"]}])
 def test_a_guess_at_a_withheld_name_is_answered_like_a_wrong_one(tmp_path, entry):
     member = Member(tmp_path, entry=entry, trainers=["builtin:logistic"])

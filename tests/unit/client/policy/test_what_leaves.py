@@ -54,6 +54,7 @@ def consent_lines(job, site):
     return list(_sent(analysis, site))[1:]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("privacy", [None, MASKS], ids=["plain", "masked"])
 @pytest.mark.parametrize("kind", JOBS)
 def test_the_consent_screen_the_check_and_the_audit_log_have_one_list(tmp_path, kind, privacy):

@@ -65,6 +65,7 @@ async def heard(server):
     return await asyncio.to_thread(wait_until, lambda: server.heard[:1], "a pulse")
 
 
+@pytest.mark.costly
 async def test_it_finds_the_server_that_answers_is_started_again_and_ends(started):
     with listening() as server:
         pulse = started(f"http://127.0.0.1:{free_port()}{PATH}", f"http://127.0.0.1:{server.server_port}{PATH}")

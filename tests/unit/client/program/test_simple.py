@@ -114,6 +114,7 @@ async def test_every_invalid_body_gets_a_one_line_problem_response():
             assert "\n" not in answer.json["detail"]
 
 
+@pytest.mark.costly
 @settings(max_examples=60, deadline=None)
 @given(
     body=st.recursive(

@@ -25,6 +25,7 @@ def a_config(**fields):
     return ClientConfig.model_validate(names | {"privacy": SECURE} | fields)
 
 
+@pytest.mark.costly
 async def test_parties_with_their_own_values_commit_a_round(tmp_path):
     async with serving(tmp_path, allow=ALLOWED) as server:
         await server.join(groupTraining=groups())
@@ -39,6 +40,7 @@ async def test_a_site_that_requires_masks_refuses_unequal_values(tmp_path):
     assert "add `allow: [UnequalTraining]` to this rule at all sites" in answer["detail"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("config", [{}, {"epochs": 5}, {"epochs": 4, "batchSize": 1}, {"epochs": 4, "localSteps": 1}])
 async def test_a_party_refuses_a_task_with_other_values_than_its_group_has(tmp_path, config):
     async with serving(tmp_path, allow=ALLOWED) as server:
@@ -48,6 +50,7 @@ async def test_a_party_refuses_a_task_with_other_values_than_its_group_has(tmp_p
     assert "client 2 has 4 epochs in batches of 32, but its task has" in answer["detail"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("told", [{"groupTraining": groups(5)}, {}])
 async def test_a_peer_that_was_told_other_values_hides_nobody(tmp_path, told):
     async with serving(tmp_path, allow=ALLOWED) as server:

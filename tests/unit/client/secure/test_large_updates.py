@@ -100,6 +100,7 @@ def whole_masked(integers, wide, masks):
     return masked.tobytes() + (masked_wide(wide, second) if wide else b"")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("size", "count", "clip_norm", "has_exact"),
     [
@@ -169,6 +170,7 @@ def allocations():
         tracemalloc.stop()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_party_allocates_blocks_and_a_host_one_accumulator(tmp_path, count):
     arrays, rule = arrays_of_size(8 * LARGE), RULE.model_copy(update={"clip_norm": 1.0})
@@ -255,6 +257,7 @@ def temporary_files(monkeypatch):
     return files
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("piece_bytes", [None, PIECE_BYTES])
 async def test_uploads_give_the_plain_digest_despite_a_damaged_file(
     tmp_path, plain_digest, temporary_files, monkeypatch, piece_bytes
@@ -276,6 +279,7 @@ async def test_uploads_give_the_plain_digest_despite_a_damaged_file(
         await all_closed(temporary_files)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("code", "remedy"), [(errno.ENOSPC, "free some space"), (errno.EROFS, "make it writable")])
 async def test_a_disk_that_takes_no_masked_update_is_named(tmp_path, plain_digest, monkeypatch, caplog, code, remedy):
     def refuse(**_):

@@ -27,6 +27,7 @@ NEEDED = {"FedProx": {"mu": 0.1}}
 MEANS = [name for name in STRATEGIES if issubclass(implementation(name), MeanStrategy)]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("model", "settings"),
     [
@@ -60,6 +61,7 @@ async def test_the_aggregator_refuses_robust_strategies_and_plain_updates(tmp_pa
         assert (await api.upload(1))[1]["code"] == "forbidden"
 
 
+@pytest.mark.costly
 async def test_the_reports_of_stored_inputs_reach_the_record_and_the_audit_log(tmp_path, monkeypatch):
     report = TrainingReport(metrics={"loss": 0.25}, notices=("SecretNoise",))
     monkeypatch.setattr(
@@ -87,6 +89,7 @@ async def test_a_wrong_seed_commits_nothing(tmp_path):
         assert "the masks do not cancel" in view["failed"][0]["message"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("change", ["rate", "scale", "clipping", "base"])
 async def test_a_peer_with_another_task_hides_nobody(tmp_path, change):
     async with serving(tmp_path) as server:
@@ -104,6 +107,7 @@ async def test_a_peer_with_another_task_hides_nobody(tmp_path, change):
         assert "party 2 has another job, model, attempt or other settings" in (await server.mask(roster, 0))["message"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("change", "refusal"),
     [
@@ -120,6 +124,7 @@ async def test_a_peer_with_another_job_hides_nobody(tmp_path, change, refusal):
         assert refusal in (await server.mask((await server.train())["roster"], 0))["message"]
 
 
+@pytest.mark.costly
 async def test_an_update_that_was_stored_for_other_data_is_not_used(tmp_path):
     async with serving(tmp_path / "honest", allow=[]) as server:
         expected = (await server.commit(1))["digest"]
@@ -132,6 +137,7 @@ async def test_an_update_that_was_stored_for_other_data_is_not_used(tmp_path):
         assert (await server.commit(1, attempt=2))["digest"] == expected
 
 
+@pytest.mark.costly
 async def test_the_server_cannot_choose_the_seed_of_one_site(tmp_path):
     async with serving(tmp_path / "first", allow=[]) as server:
         expected = (await server.commit(1))["digest"]
@@ -143,6 +149,7 @@ async def test_the_server_cannot_choose_the_seed_of_one_site(tmp_path):
         assert (await server.commit(1))["digest"] == expected
 
 
+@pytest.mark.costly
 async def test_peers_must_have_trained_with_the_same_order_of_columns(tmp_path):
     tables = {site: ("b,a,y" if site == "lake" else "a,b,y") + "\n1,2,0\n3,4,1" * 9 for site in SITES}
     async with serving(tmp_path, allow=[], tables=tables) as server:
@@ -165,6 +172,7 @@ async def test_a_site_with_a_rule_keeps_no_personal_layers(tmp_path):
     assert "remove model.exclude" in answer["detail"]
 
 
+@pytest.mark.costly
 async def test_a_new_operator_finishes_the_attempt_of_the_last(tmp_path):
     async with serving(tmp_path) as server:
         await server.open()
@@ -185,6 +193,7 @@ async def test_the_server_cannot_count_one_site_many_times(tmp_path):
         assert "listed twice" in answer["detail"]
 
 
+@pytest.mark.costly
 async def test_a_seal_outlasts_a_restart_another_index_and_further_jobs(tmp_path):
     async with serving(tmp_path) as server:
         await server.open()
@@ -225,6 +234,7 @@ async def test_a_job_with_noise_has_no_exact_survey(tmp_path):
         assert (await server.members[0].call("POST", "/v1/secure/survey?wait=30", task))["code"] == "forbidden"
 
 
+@pytest.mark.costly
 async def test_a_value_that_does_not_fit_fails_its_client_before_the_roster(tmp_path):
     async with serving(tmp_path) as server:
         await server.open(scaleBits=52, weighting="Examples")

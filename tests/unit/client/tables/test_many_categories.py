@@ -53,6 +53,7 @@ def test_sparse_inputs_give_the_model_and_the_metrics_of_dense_ones(tmp_path, mo
     assert found[False] == found[True]
 
 
+@pytest.mark.costly
 def test_memory_does_not_grow_with_rows_times_values(tmp_path):
     loaded = trainers(tmp_path, coded("logistic", 30_000, 600), newton=False, categorical=["diagnosis"])
     tracemalloc.start()

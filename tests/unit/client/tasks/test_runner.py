@@ -125,6 +125,7 @@ async def process(request, tmp_path, monkeypatch):
         await service.worker.run(lambda: None)
 
 
+@pytest.mark.costly
 async def test_step_and_loss_are_told_neither_under_masks_nor_by_a_site(process):
     client = process.clients[-1]
     process.script[client] = process.hang
@@ -143,6 +144,7 @@ async def test_step_and_loss_are_told_neither_under_masks_nor_by_a_site(process)
     assert figures() == {}
 
 
+@pytest.mark.costly
 async def test_new_destinations_cause_no_second_training(process, monkeypatch):
     monkeypatch.setattr(outbox, "SINGLES_BYTES", 1)
     process.script[0] = process.hang
@@ -157,6 +159,7 @@ async def test_new_destinations_cause_no_second_training(process, monkeypatch):
     assert set(process.calls.values()) == {1}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("outcome", "trainings"), [(lambda: 1 / 0, 2), (lambda: np.nan, 1)], ids=["raises", "nan"])
 async def test_only_a_new_attempt_repeats_a_training_that_raised(process, outcome, trainings):
     process.script[0] = outcome
@@ -166,6 +169,7 @@ async def test_only_a_new_attempt_repeats_a_training_that_raised(process, outcom
     assert process.calls == dict.fromkeys(process.clients, 1) | {0: trainings}
 
 
+@pytest.mark.costly
 async def test_a_transfer_is_retried_then_given_up_for_each_client_and_its_updates_are_kept(process):
     process.errors += [TransferError("reset", retryable=True), TransferError("status 413", retryable=False)]
     view = await process.run()
@@ -175,11 +179,13 @@ async def test_a_transfer_is_retried_then_given_up_for_each_client_and_its_updat
     assert (process.delivered, set(process.calls.values())) == (process.clients, {1})
 
 
+@pytest.mark.costly
 async def test_nothing_is_reported_to_an_attempt_that_is_over(process):
     process.errors.append(TransferError("closed", retryable=False, code="round-closed"))
     assert ((await process.run()).state, process.failed) == ("Failed", {})
 
 
+@pytest.mark.costly
 async def test_the_limits_of_the_site_apply(process):
     process.steps.site = SitePolicy.model_validate({"limits": {"epochsPerRound": 1}})
     assert ((await process.run()).reason, sorted(process.failed), process.calls) == (
@@ -189,6 +195,7 @@ async def test_the_limits_of_the_site_apply(process):
     )
 
 
+@pytest.mark.costly
 async def test_a_straggler_is_named_and_only_a_plain_host_sends_its_stack(process, caplog):
     process.script[0] = process.hang
     process.steps.post(process.task())
@@ -226,6 +233,7 @@ async def test_the_next_round_ends_the_download_of_a_late_evaluation(process):
     assert arrival.cancelled()
 
 
+@pytest.mark.costly
 async def test_an_evaluation_outlasts_its_poll_and_leaves_the_update_alone(process):
     await process.run()
     process.script = {0: process.hang, 1: lambda: 1 / 0}
@@ -244,6 +252,7 @@ async def test_an_evaluation_outlasts_its_poll_and_leaves_the_update_alone(proce
     assert (process.delivered, set(process.calls.values())) == (process.clients, {2})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("process", ["single", "host"], indirect=True)
 async def test_a_large_update_makes_room_once_its_round_is_committed(process, monkeypatch):
     monkeypatch.setattr(outbox, "SINGLES_BYTES", 1)
@@ -255,6 +264,7 @@ async def test_a_large_update_makes_room_once_its_round_is_committed(process, mo
         assert (process.delivered, set(process.calls.values())) == (process.clients, {calls})
 
 
+@pytest.mark.costly
 async def test_the_next_round_frees_the_answers_without_the_garbage_collector(process):
     await process.run()
     delivery = weakref.ref(process.steps.round.delivery)

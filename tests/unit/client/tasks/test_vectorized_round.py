@@ -27,6 +27,7 @@ NOISE = {"differential": {"unit": "Client", "clipNorm": 0.1, "noiseMultiplier": 
 BASE = {"w": np.ones(3, np.float32)}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("job", "training"),
     [
@@ -118,6 +119,7 @@ def values(found):
     return [arrays_of(update, DType.F32)["w"][0] for update in found.values()]
 
 
+@pytest.mark.costly
 def test_groups_are_full_and_state_is_kept_over_restarts_without_traces_of_the_trial(host):
     assert values(updates(host(), BASE, GROUPS)) == [1] * 10
     assert SIZES == [1, 4, 4, 2]

@@ -71,6 +71,7 @@ def test_values_that_arrive_are_not_noticed(channel, value):
     assert notices(channel, value) is None
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("algorithm", [Scaffold(), FedNova()], ids=["Scaffold", "FedNova"])
 def test_a_training_that_converges_is_not_noticed(algorithm, caplog):
     _site._warn_of_rounding.cache_clear()

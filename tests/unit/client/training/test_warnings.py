@@ -48,6 +48,7 @@ class Reader:
         return Update(params=params, num_examples=5)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("reads", READINGS)
 def test_a_report_names_unread_settings_and_an_update_of_zeros(reads, tmp_path):
     def report(job):

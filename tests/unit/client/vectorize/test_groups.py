@@ -30,6 +30,7 @@ SETTINGS = {
 PLAIN = {"batch_size": 8, "learning_rate": 0.02}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("settings", SETTINGS)
 @pytest.mark.parametrize("name", DENSE_MODELS)
 def test_a_client_gets_the_result_of_its_loop_and_the_same_bits_everywhere(name, settings):

@@ -114,6 +114,7 @@ def test_a_spec_round_trips(fields):
     assert FederatedJob.from_document(json.loads(json.dumps(dump(sample)))) == sample
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("model", MODELS.values(), ids=MODELS)
 def test_every_field_is_described_and_bounded_for_a_crd(model):
     """A structural schema has no references to types, and the API server refuses rules on unbounded lists."""
@@ -130,6 +131,7 @@ def test_every_field_is_described_and_bounded_for_a_crd(model):
         assert_bounded(choices[0], where)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("model", MODELS.values(), ids=MODELS)
 def test_every_default_reaches_the_schema(model):
     """The API server fills defaults in from the schema: without one there, a job would mean two things."""

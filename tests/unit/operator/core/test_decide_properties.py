@@ -6,6 +6,7 @@ FEDJOB_DECIDE_EXAMPLES sets the number of examples.
 import os
 from dataclasses import replace
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -27,6 +28,7 @@ from tests.support.contexts import RandomContext
 EXAMPLES = int(os.environ.get("FEDJOB_DECIDE_EXAMPLES") or 3 * settings().max_examples)
 
 
+@pytest.mark.costly
 @given(seed=st.integers(0, 2**64 - 1))
 @example(seed=11_914_387_301_862_158)  # a round in progress without participants
 @settings(max_examples=EXAMPLES, deadline=None)

@@ -180,6 +180,7 @@ def test_every_round_is_committed_once_in_the_long_run(which):
         check(which, seed, baseline)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedules", [1, pytest.param(6, marks=pytest.mark.slow)])
 def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resources(schedules):
     job = unclaimed().rounds(4).clients(8).policy(clientsPerRound=4).evaluated()
@@ -191,6 +192,7 @@ def test_on_demand_pods_give_the_same_model_and_request_only_one_rounds_resource
         assert (world.pods.max_held, world.pods.max_clients) == (2, 4)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedules", [2, pytest.param(20, marks=pytest.mark.slow)])
 def test_a_takeover_during_a_wave_causes_no_retraining(schedules):
     """Clients that have reported have no pod by then, and their work is in the sums."""
@@ -340,6 +342,7 @@ def test_an_aggregator_without_compare_and_set_is_found_by_late_copies():
     assert not is_found(which, within=20, faults=late_copies)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedules", [2, pytest.param(20, marks=pytest.mark.slow)])
 def test_a_schedule_is_reproducible_from_its_faults(schedules):
     which = SETTINGS[1]
@@ -349,6 +352,7 @@ def test_a_schedule_is_reproducible_from_its_faults(schedules):
         assert play(which, seed, baseline, faults=exactly(outcome.faults)) == outcome
 
 
+@pytest.mark.costly
 def test_an_operator_that_acts_before_its_intent_is_written_is_detected():
     def hasty(job, seen, now, platform):
         decision = decide(job, seen, now, platform=platform)
@@ -370,6 +374,7 @@ def test_an_operator_that_resamples_after_a_restart_is_detected():
     assert is_found(SETTINGS[1], within=100, decide_=fickle)
 
 
+@pytest.mark.costly
 def test_a_client_that_trains_again_for_every_task_is_detected(monkeypatch):
     real = clients.accept
     monkeypatch.setattr(clients, "accept", lambda _, new: real(None, new))

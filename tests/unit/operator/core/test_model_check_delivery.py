@@ -100,6 +100,7 @@ def faults_after(commits, rng):
     return Faults(rng=rng, rates=rates, budget=8, quiet_rounds=commits)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedules", [1, pytest.param(20, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("name", JOBS)
 def test_results_are_written_whatever_fails(name, schedules):

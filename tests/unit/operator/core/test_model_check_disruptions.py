@@ -42,6 +42,7 @@ SETTINGS = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("schedules", [1, pytest.param(30, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_a_job_that_allows_no_failure_survives_any_evictions(which, schedules):

@@ -42,6 +42,7 @@ def result(outcome):
     return outcome.chain, metrics, status.reason, status.message, status.best, status.divergence, status.warnings
 
 
+@pytest.mark.costly
 @each_setting
 def test_model_metrics_and_stopping_are_those_of_a_job_that_waits(which):
     world = World(which, 0, faults=no_faults)
@@ -56,6 +57,7 @@ def test_a_round_that_has_begun_is_not_committed_once_the_target_is_reached():
     assert [record.round for record in outcome.records] == [0, 1]
 
 
+@pytest.mark.costly
 def test_the_clients_do_not_wait_for_the_evaluator():
     def seconds():  # of the virtual clock
         long = setting("long", JOB.rounds(12), behaviour=Behaviour(train_seconds=80.0, evaluate_seconds=60.0))
@@ -65,6 +67,7 @@ def test_the_clients_do_not_wait_for_the_evaluator():
     assert seconds() < 0.8 * in_order(seconds)
 
 
+@pytest.mark.costly
 @each_setting
 @pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 60), marks=pytest.mark.slow)], ids=["few", "many"])
 def test_faults_change_nothing(which, seeds):

@@ -60,6 +60,7 @@ class Struck(SharingWorld):
         self.pods.kill(next(view for view in self.pods.running(role) if view.index == index))
 
 
+@pytest.mark.costly
 def test_sharing_keeps_the_digests_and_trains_each_client_once(fixed):
     world = SharingWorld(SHARED, 0, faults=no_faults)
     check_outcome(SHARED, world.run(), fixed, title="undisturbed")
@@ -67,6 +68,7 @@ def test_sharing_keeps_the_digests_and_trains_each_client_once(fixed):
     assert set(world.times_trained.values()) == {1}
 
 
+@pytest.mark.costly
 def test_after_a_restart_of_the_aggregator_no_client_trains_again(fixed):
     world = Struck(SHARED, PodRole.AGGREGATOR, 0, seconds=2.0)
     outcome = world.run()
@@ -75,6 +77,7 @@ def test_after_a_restart_of_the_aggregator_no_client_trains_again(fixed):
     assert set(world.times_trained.values()) == {1}
 
 
+@pytest.mark.costly
 def test_a_lost_worker_costs_no_client_of_another():
     world = Struck(eight_clients(backoffLimit=0, policy={"minReports": 2}), PodRole.CLIENT, 6, seconds=0.2)
     outcome = world.run()
@@ -83,6 +86,7 @@ def test_a_lost_worker_costs_no_client_of_another():
     assert not outcome.status.clients.overdue
 
 
+@pytest.mark.costly
 def test_the_clients_of_a_lost_worker_count_if_they_are_guests_elsewhere():
     world = Struck(eight_clients(backoffLimit=0, policy={"minReports": 2}), PodRole.CLIENT, 0, seconds=0.2)
     outcome = world.run()
@@ -90,6 +94,7 @@ def test_the_clients_of_a_lost_worker_count_if_they_are_guests_elsewhere():
     assert set(outcome.contributors[1]) >= guests & {0, 1, 2} != set()
 
 
+@pytest.mark.costly
 def test_a_job_survives_a_schedule_of_crashes(fixed):
     assert check(SHARED, 1, fixed, faults=many_crashes).faults
 

@@ -73,6 +73,7 @@ def has_waited(world):
     return world.write_times[-1] >= world.frozen_at + Freeze(client=VICTIM).seconds
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "after"),
     [
@@ -97,12 +98,14 @@ def test_a_frozen_party_is_named_within_two_minutes_and_left_out(name, after, pr
     assert [warning.round for warning in outcome.status.warnings if warning.reason == "ClientLeftOut"] == [1]
 
 
+@pytest.mark.costly
 def test_without_the_roll_call_a_party_that_froze_after_its_upload_would_hold_the_job(prepared, monkeypatch):
     monkeypatch.setattr(secure_sums, "_call_roll", lambda *_: None)
     world, _ = played(prepared("masks")[0], Freeze(client=VICTIM, after=f"/masked/{VICTIM}"))
     assert has_waited(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "freeze", "explanation"),
     [
@@ -125,6 +128,7 @@ def test_a_party_that_may_not_be_left_out_is_named_and_awaited_without_writes(na
     assert len(waiting) <= (0 if explanation == SEALED else freeze.seconds / PROGRESS_SECONDS)  # as in any open round
 
 
+@pytest.mark.costly
 def test_a_party_that_holds_its_interpreter_is_awaited_and_never_named(prepared):
     which, baseline = prepared("masks")
     world, outcome = played(which, Freeze(client=VICTIM, after=routes.STEP_PATH, is_busy=True))
@@ -132,6 +136,7 @@ def test_a_party_that_holds_its_interpreter_is_awaited_and_never_named(prepared)
     assert outcome.chain == baseline.chain
 
 
+@pytest.mark.costly
 def test_the_next_in_rank_replaces_a_silent_participant_without_a_failed_attempt(prepared):
     which, baseline = prepared("sampled")
     victim = baseline.contributors[1][-1]
@@ -170,6 +175,7 @@ def disturbed(outage, after_seconds):
     return type("Disturbed", (Disturbed,), {"outage": staticmethod(outage), "after_seconds": after_seconds})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("outage", [operator_killed, aggregator_killed, aggregator_cut_off])
 def test_an_outage_does_not_make_a_busy_party_silent(outage, prepared):
     which, baseline = prepared("plain")
@@ -179,6 +185,7 @@ def test_an_outage_does_not_make_a_busy_party_silent(outage, prepared):
     assert outcome.contributors[-1] == baseline.contributors[-1]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("outage", [operator_killed, aggregator_killed])
 def test_a_party_stays_named_through_a_restart(outage, prepared):
     which, _ = prepared("too few reports")

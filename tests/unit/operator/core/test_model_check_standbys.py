@@ -51,6 +51,7 @@ SETTINGS: Final = (
 )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
 def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
     baseline = undisturbed(which)

@@ -148,6 +148,7 @@ def many_crashes(rng: Random) -> Faults:
     return Faults(rng=rng, rates=dict.fromkeys((*CRASHES, "answer lost", "request duplicated"), 0.01), budget=12)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["hosts", "masked survey", "survey in turns", "memory", "masked unequal groups"])
 def test_a_job_survives_a_schedule_of_crashes(name, prepared):
     which, baseline = prepared(name)
@@ -195,6 +196,7 @@ def test_groups_train_and_evaluate_with_their_own_values_also_under_masks(prepar
         assert outcome.records[-1].metrics["loss"] == pytest.approx((64 + 64 + 32 + 8) / 4)
 
 
+@pytest.mark.costly
 def test_the_jobs_reach_what_they_are_to_check(prepared):
     revealed = [*prepared("masked survey")[1].revealed, *prepared("masked subset")[1].revealed]
     assert {name.purpose for name in revealed} == set(Purpose) - SCREENING_PURPOSES  # those need a federation
@@ -232,6 +234,7 @@ class Interrupted(WholeWorld):
         self.simulation.later(7200.0 * self.is_interrupted, super()._start_operator)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["hosts", pytest.param("masks", marks=pytest.mark.slow)])
 def test_an_evaluation_outlasts_an_operator_that_is_away_for_hours(name, prepared):
     def is_evaluating(status):
@@ -245,6 +248,7 @@ def test_an_evaluation_outlasts_an_operator_that_is_away_for_hours(name, prepare
     assert outage.total_seconds() > which.job.spec.evaluation.deadline_seconds
 
 
+@pytest.mark.costly
 def test_new_pods_reveal_no_second_survey_after_a_crash_in_the_comparison(tmp_path):
     """The pods have lost their seals, and the difference of the two totals would be the new row."""
 

@@ -30,12 +30,14 @@ def writes(seed, *, num_clients=3, platform=PLATFORM, **behaviour):
     return world.store.writes
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(10))
 def test_an_undisturbed_job_writes_one_status_per_round_and_a_few_more(seed):
     """Claim, acceptance, start, end, and states that outlast the write delay; the initial model counts as a round."""
     assert writes(seed) <= (ROUNDS + 1) + 5
 
 
+@pytest.mark.costly
 def test_many_clients_need_no_more_writes():
     assert writes(1, num_clients=20) <= (ROUNDS + 1) + 5
 
@@ -72,6 +74,7 @@ def with_progress(statuses):
     return [status.current_round for status in statuses if status.current_round and status.current_round.progress]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_progress_adds_one_write_in_30_seconds_and_changes_no_model(seed, monkeypatch):
     statuses, chain = written(seed, train_seconds=400.0, evaluate_seconds=20.0)

@@ -4,6 +4,7 @@ from collections import defaultdict
 from itertools import product
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import array_shapes, arrays
@@ -24,6 +25,7 @@ def test_a_small_count_is_hidden_with_the_smallest_other_row_and_column():
     assert hidden_cells([[5, 0], [7, 9]], 5) == hidden_cells([], 5) == set()
 
 
+@pytest.mark.costly
 @settings(max_examples=60, deadline=None)
 @given(TABLES)
 def test_no_small_count_follows_from_the_totals_and_the_other_cells(table):

@@ -8,6 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import pytest
 from pydantic import TypeAdapter, create_model
 
 from fedjob_protocol import wire
@@ -22,6 +23,7 @@ def our_model(base=Message, **fields):
     return model
 
 
+@pytest.mark.costly
 def test_no_program_parses_source_when_it_is_imported():
     code = (
         "import ast; ast.parse = None; from fedjob import Job; "

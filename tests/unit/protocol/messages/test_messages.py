@@ -145,6 +145,7 @@ def test_a_peers_text_cannot_control_a_terminal():
     }
 
 
+@pytest.mark.costly
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.floats() | st.text(),

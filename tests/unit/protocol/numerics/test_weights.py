@@ -61,6 +61,7 @@ def same(first, second):
     return first.dtype == second.dtype and first.shape == second.shape and first.tobytes() == second.tobytes()
 
 
+@pytest.mark.costly
 @given(TENSORS, METADATA)
 def test_files_match_the_reference_library(tensors, metadata):
     data, schema = encode(tensors, metadata), TensorSchema.of_arrays(tensors)
@@ -74,6 +75,7 @@ def test_files_match_the_reference_library(tensors, metadata):
         assert all(same(arrays[name], tensors[name]) and same(library[name], tensors[name]) for name in tensors)
 
 
+@pytest.mark.costly
 @settings(max_examples=300)
 @given(st.data())
 def test_an_accepted_damaged_file_reads_the_same_in_the_library(data):

@@ -72,6 +72,7 @@ async def test_the_exit_status_is_reported(server, tmp_path):
     assert await end_of(killed) == -signal.SIGTERM
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("library", ["fedjob_client._datasets.csv_table", "sklearn"])
 async def test_the_server_keeps_one_thread(server, tmp_path, library):
     # A fork ends some threads, so they are counted before it.
@@ -109,6 +110,7 @@ def test_the_server_can_be_started_before_pydantic_is_imported():
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
+@pytest.mark.costly
 async def test_when_the_server_is_killed_its_programs_end_and_the_next_one_starts_another(server, tmp_path):
     program = await start(server, tmp_path, "wait")
     process = psutil.Process(program.pid)
@@ -118,6 +120,7 @@ async def test_when_the_server_is_killed_its_programs_end_and_the_next_one_start
     assert await end_of(await start(server, tmp_path)) == 0
 
 
+@pytest.mark.costly
 def test_when_its_parent_is_killed_it_does_not_finish_its_imports(tmp_path):
     (tmp_path / "slow_library.py").write_text("import time\nopen('began', 'w').close()\ntime.sleep(600)")
     code = """

@@ -122,6 +122,7 @@ def test_every_program_has_a_user_name_when_it_begins_its_work(entry, work, monk
         pkgutil.resolve_name(entry)()
 
 
+@pytest.mark.costly
 def test_the_operator_imports_its_libraries_and_gets_an_identity_without_an_account():
     program = (
         "import pwd; pwd.getpwuid = {}.__getitem__; import fedjob_operator.__main__; "

@@ -95,6 +95,7 @@ def masked(sites, model="logistic"):
 SEEDS = pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 7), marks=pytest.mark.slow)])
 
 
+@pytest.mark.costly
 @SEEDS
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_masks_hide_no_finding_and_blame_no_other_column(tmp_path, mistake, seeds):

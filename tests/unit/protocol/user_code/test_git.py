@@ -66,6 +66,7 @@ def test_a_server_of_plain_files_will_do(tmp_path, commit):
     assert (tmp_path / "out/train/train.py").read_bytes() == b"print(1)\n"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("change", "reason", "words"),
     [

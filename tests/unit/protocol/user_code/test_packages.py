@@ -53,6 +53,7 @@ def in_python(installer, code):
     return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True).split()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("states_hashes", [True, False])
 def test_a_later_pod_gets_the_locked_versions_on_top_of_the_image(index, pod, states_hashes):
     index.states_hashes = states_hashes
@@ -67,6 +68,7 @@ def test_a_later_pod_gets_the_locked_versions_on_top_of_the_image(index, pod, st
     assert {path.name for path in later.target.glob("*.dist-info")} == {"helper-1.0.dist-info", "tool-1.0.dist-info"}
 
 
+@pytest.mark.costly
 def test_a_package_comes_before_the_image_but_after_the_standard_library(index, pod):
     files = {"dataclasses.py": "raise SystemExit(1)", "a.pth": "import os; os.environ['SEEN'] = 'yes'"}
     index.publish("psutil", "0.1", files=files)
@@ -76,6 +78,7 @@ def test_a_package_comes_before_the_image_but_after_the_standard_library(index, 
     assert in_python(installer, code) == ["0.1", "yes"]
 
 
+@pytest.mark.costly
 def test_a_file_that_has_changed_on_the_index_is_refused(index, pod):
     index.publish("tool", "1.0")
     lock = pod().lock(required("tool"))
@@ -84,12 +87,14 @@ def test_a_file_that_has_changed_on_the_index_is_refused(index, pod):
         pod().install(lock, required("tool"))
 
 
+@pytest.mark.costly
 def test_the_hashes_of_the_user_hold(index, pod):
     index.publish("tool", "1.0")
     with pytest.raises(CodeError, match="Hash mismatch"):
         pod().lock(required(f"tool==1.0 --hash=sha256:{'0' * 64}"))
 
 
+@pytest.mark.costly
 def test_the_lock_serves_nodes_of_both_architectures(index, pod):
     platforms = ("manylinux2014_x86_64", "manylinux2014_aarch64", "win_amd64")
     hashes = [index.publish("tool", "1.0", tag=f"py3-none-{platform}") for platform in platforms]
@@ -105,6 +110,7 @@ def image_with_torch(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("image_with_torch")
 @pytest.mark.parametrize(
     ("line", "words"),
@@ -132,6 +138,7 @@ def test_requirements_that_the_image_meets_download_nothing(index, pod):
     assert not [path for path in index.asked if path.endswith(".whl")]
 
 
+@pytest.mark.costly
 def test_a_lock_for_another_image_is_refused(index, pod, monkeypatch):
     index.publish("tool", "1.0", ["psutil"])
     lock = pod().lock(required("tool"))
@@ -141,6 +148,7 @@ def test_a_lock_for_another_image_is_refused(index, pod, monkeypatch):
         pod().install(lock, required("tool"))
 
 
+@pytest.mark.costly
 def test_the_steps_of_a_pod_ignore_the_configuration_in_the_repository(tmp_path, index):
     index.publish("tool", "1.0")
     other = Index()

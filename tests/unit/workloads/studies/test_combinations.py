@@ -49,6 +49,7 @@ def test_a_landmark_keeps_the_competing_event_but_not_the_times():
     ]
 
 
+@pytest.mark.costly
 def test_the_codes_one_and_two_are_arms_and_subgroups(table):
     coded = paper(table, "pressure ~ rare * sex", effect="rare")
     factors = paper(table, "pressure ~ factor(rare) * factor(sex)", effect="rare")
@@ -59,6 +60,7 @@ def test_the_codes_one_and_two_are_arms_and_subgroups(table):
             assert ours[key] == pytest.approx(theirs[key])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "term",
     [
@@ -79,6 +81,7 @@ def test_the_treated_of_att_are_not_the_formulas_controls(table, term):
     assert "the treated rows (drug)" in report.methods
 
 
+@pytest.mark.costly
 def test_a_plan_claims_only_what_each_model_has(table):
     models = {"crude": {"propensity": None}, "divided": {"periods": 200}}
 
@@ -125,6 +128,7 @@ def test_two_tasks_of_a_round_cannot_share_a_name(table, monkeypatch):
         studied(table, "pressure ~ treated", effect="treated")
 
 
+@pytest.mark.costly
 def test_each_name_of_a_task_is_defined_once():
     """A section does not list a task that seems to be done, so no round would notice that it has another's memory."""
     names = Counter()

@@ -51,6 +51,7 @@ def test_a_group_of_few_rows_has_no_curve_and_hides_the_numbers_at_risk_of_anoth
     assert {(each["group"], each["at_risk"]) for each in [*report.incidence, *report.incidence_at]} == {("large", None)}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rest", ["+ offset(age / 50) + cluster(family)", "+ strata(.site)"])
 def test_without_censoring_fine_gray_is_a_cox_model_in_which_the_dead_stay(rest):
     table = competing_cohort().query("state != 'alive'")
@@ -59,6 +60,7 @@ def test_without_censoring_fine_gray_is_a_cox_model_in_which_the_dead_stay(rest)
     assert figures(studied(table, FORMULA + rest, model="finegray", **CAUSES)) == pytest.approx(figures(cox))
 
 
+@pytest.mark.costly
 def test_copies_of_a_row_within_its_cluster_do_not_lower_the_error():
     table = competing_cohort().assign(family=range(160))
     twice = studied(pd.concat([table, table]), f"{FORMULA} + cluster(family)", model="finegray", **CAUSES)
@@ -70,6 +72,7 @@ def test_a_misspelt_cause_is_refused():
         studied(competing_cohort(), FORMULA, positive="relapse", competing="daeth")
 
 
+@pytest.mark.costly
 def test_several_codes_are_one_cause_and_a_forgotten_one_draws_a_warning():
     table = competing_cohort().assign(state=lambda rows: rows.died * rows.grade)
     joined = studied(table, "Surv(left, state) ~ 1", positive=1, competing=[2, 3])
@@ -97,6 +100,7 @@ def test_settings_without_a_valid_result_are_refused(settings, problem):
         StudyParameters(**{"formula": FORMULA, **CAUSES, **settings})
 
 
+@pytest.mark.costly
 def test_the_table_of_both_causes_says_where_an_effect_holds_and_omits_splines():
     formula = f"{FORMULA} * factor(grade) + ns(age, knots = 50, Boundary.knots = c(25, 85)) + strata(.site)"
     report = paper(competing_cohort(), formula, **CAUSES)

@@ -19,6 +19,7 @@ def with_small_cell(table):
     return table.drop(table.index[(table.stage == "early") & (table.smoker == "No")][3:])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "model"),
     [
@@ -36,6 +37,7 @@ def test_a_small_cell_keeps_the_matrix_out_of_the_files(formula, model):
     assert repr(report.covariance[0]["stage=late"]) not in report.to_text("csv") + report.to_text("html")
 
 
+@pytest.mark.costly
 def test_a_further_model_shares_its_matrix_only_with_the_same_rows_and_groups():
     table = trial()
     table.loc[table.index[table.smoker == "No"][:19], "crp"] = None

@@ -10,6 +10,7 @@ from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import effects, studied, trial
 
 
+@pytest.mark.costly
 def test_results_are_those_of_columns_in_the_file():
     table = trial()
     derived = {"Older": "ifelse(age >= 50, 1, 0)", "load": "crp + years", "decades": "age / 10"}
@@ -32,6 +33,7 @@ def test_sites_get_the_names_and_rules_see_the_definitions():
     assert at_site.plan["old"].subset.columns == {"age"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("event", "positive"),
     [("ifelse(ill == 1, 1, 2 * died)", 2), ('ifelse(ill == 1, "Ill", ifelse(died == 1, "Dead", "Well"))', "dead")],
@@ -41,6 +43,7 @@ def test_a_derived_outcome_can_name_its_event(event, positive):
     assert effects(ours) == effects(studied(cohort(), "Surv(left, ill == 0 & died == 1) ~ arm"))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "by", ["age > 50", "cut(age, c(0, 50, Inf))", 'ifelse(age > 50, "b", "a")', "ifelse(age > 50, 10, 2)"]
 )

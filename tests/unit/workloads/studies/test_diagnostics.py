@@ -24,6 +24,7 @@ def state_of(table, formula):
     return simulate(Study(formula=formula, model="poisson"), [table.drop(columns="centre")], rounds=50).state
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("terms", ["treated", "1", "treated + offset(log(years))", "treated + strata(.site)"])
 def test_rare_counts_that_vary_too_much_draw_the_warning(terms):
     result = studied(admissions(0.12), f"stays ~ {terms}", model="poisson")
@@ -54,6 +55,7 @@ def test_the_statistic_changes_no_other_checkpoint(shape, factor, monkeypatch):
     np.testing.assert_equal(dict(checked.arrays), dict(unchecked.arrays))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("terms", "confounders", "modifier"),
     [

@@ -30,6 +30,7 @@ def test_a_saturated_model_weights_the_risks_of_its_cells_by_the_sizes_of_the_su
     assert "Risk difference" in str(report)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("term", "effect", "settings"),
     [
@@ -70,6 +71,7 @@ def test_a_subgroup_without_an_arm_has_no_effect_and_neither_has_the_whole():
     assert "collinear" in report.effects[0]["reason"]
 
 
+@pytest.mark.costly
 def test_separation_costs_only_the_effects_that_depend_on_it():
     table = trial()
     table.loc[(table.stage == "early") & (table.arm == "drug"), "ill"] = 0
@@ -149,6 +151,7 @@ def test_the_covariance_is_a_named_matrix():
     assert matrix.to_numpy() == pytest.approx(np.linalg.inv(x.T @ x) * report.model["residual_deviation"] ** 2)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "formula", ["pressure ~ stage + smoker", "pressure ~ 0 + stage + smoker", "ill ~ stage + smoker"]
 )
@@ -159,6 +162,7 @@ def test_the_covariance_is_hidden_if_two_factors_have_a_small_cell(formula, rows
     assert ("covariance" in paper(table, formula).to_dict()) == (rows == 5)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("settings", [{}, {"by": "arm"}])
 def test_the_risk_of_an_arm_with_few_events_is_hidden(settings):
     table = trial()
@@ -168,6 +172,7 @@ def test_the_risk_of_an_arm_with_few_events_is_hidden(settings):
     assert "covariance" not in report.to_dict()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("settings", [{}, {"robust": True, "subset": "kept == 1"}])
 def test_strata_give_the_risks_of_a_site_factor_although_sites_have_one_outcome_or_no_rows(settings):
     table = uneven_trial().assign(kept=lambda rows: (rows.centre != 1) * 1)

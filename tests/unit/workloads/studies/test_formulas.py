@@ -125,6 +125,7 @@ EXPRESSIONS = st.recursive(
 )
 
 
+@pytest.mark.costly
 @settings(max_examples=200, derandomize=True, deadline=None)
 @given(EXPRESSIONS, st.sampled_from(["x ~ {}", "x ~ I({})"]))
 def test_any_formula_has_a_value_for_each_row_or_is_refused(text, frame):

@@ -102,6 +102,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.costly
 @MASKS
 @pytest.mark.parametrize("limits", [OWN_CLIENT, Disclosure()], ids=["own", "members"])
 @pytest.mark.parametrize(("formula", "subset"), list(dict.fromkeys(case[:2] for case in MISTAKES.values())))
@@ -111,6 +112,7 @@ def test_sites_without_the_mistakes_get_no_warning(tmp_path, is_masked, limits, 
     assert compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings == []
 
 
+@pytest.mark.costly
 @MASKS
 @pytest.mark.parametrize("limits", [OWN_CLIENT, Disclosure()], ids=["own", "members"])
 @pytest.mark.parametrize("mistake", MISTAKES)
@@ -125,6 +127,7 @@ def test_a_mistake_at_one_site_is_found(tmp_path, is_masked, limits, mistake):
     assert all(line.startswith(("at least one site: " if is_masked else "c: ", "column ")) for line in warnings)
 
 
+@pytest.mark.costly
 @MASKS
 @pytest.mark.parametrize("sites", [2, 4])
 @pytest.mark.parametrize("mistake", ["unit, same rows", "word"])
@@ -137,6 +140,7 @@ def test_a_mistake_at_half_of_the_sites_is_found(tmp_path, is_masked, sites, mis
     assert re.search(expected, warning)
 
 
+@pytest.mark.costly
 @MASKS
 @pytest.mark.parametrize(
     ("formula", "subset", "change"),

@@ -30,6 +30,7 @@ def test_an_overdispersed_poisson_model_points_to_it():
     assert any("use the model negbin" in line for line in result.warnings)
 
 
+@pytest.mark.costly
 def test_a_site_with_only_zeros_and_an_aliased_column_cost_only_their_own_estimates():
     table = overdispersed(uneven_trial())
     fixed = effects(studied(table, "visits ~ age + I(2 * age) + .site", model="negbin"))

@@ -26,6 +26,7 @@ def followed():
     )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("event", "settings"), [("status", {}), ("factor(status)", {}), ("status", {"positive": 2}), ("status == 2", {})]
 )
@@ -34,6 +35,7 @@ def test_a_subgroup_without_deaths_says_so(event, settings):
     assert "no row has the event" in plan.models[0].reason
 
 
+@pytest.mark.costly
 def test_a_subgroup_in_which_all_die_keeps_the_event():
     (early,) = studied(followed(), "Surv(years, died) ~ arm", models=EARLY).models
     assert early.result.baseline.events == early.result.flow.analysed
@@ -51,18 +53,21 @@ def test_a_single_code_in_a_subset_is_not_guessed(event):
         studied(followed(), f"Surv(years, {event}) ~ arm", **EARLY["early"])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("event", "settings"), [("died == 1", {}), ("died", {"positive": 1}), ("word", {})])
 def test_a_single_code_is_the_event_if_the_study_or_the_file_says_so(event, settings):
     result = studied(followed().assign(word="yes"), f"Surv(years, {event}) ~ arm", **EARLY["early"], **settings)
     assert result.baseline.events == result.flow.analysed
 
 
+@pytest.mark.costly
 def test_a_single_code_in_whole_files_is_the_event_with_a_warning():
     result = studied(trial().assign(status=1), "Surv(years, status) ~ arm")
     assert result.baseline.events == 240
     assert "status is 1 in every analysed row" in result.warnings[0]
 
 
+@pytest.mark.costly
 def test_two_of_three_causes_are_not_taken_for_alive_and_dead():
     table = followed().assign(code=lambda rows: np.where(rows.stage == "early", 1 + rows.ill, rows.grade - 1))
     models = {"early": {"subset": "stage == 'early'", "positive": None}}
@@ -70,6 +75,7 @@ def test_two_of_three_causes_are_not_taken_for_alive_and_dead():
     assert "list those that count as the event" in plan.models[0].reason
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("model", ["cox", "finegray"])
 @pytest.mark.parametrize("strata", ["", "+ strata(.site)"])
 def test_a_subgroup_without_the_competing_event_has_the_figures_of_one_cause(model, strata):
@@ -87,6 +93,7 @@ def test_a_subgroup_without_the_competing_event_has_the_figures_of_one_cause(mod
     assert death.hazards[0].effect.reason == "no row has this event"
 
 
+@pytest.mark.costly
 def test_the_report_shows_a_subgroup_without_the_competing_event(tmp_path):
     report = paper(followed(), "Surv(years, cause) ~ arm", models=[{"name": "early", **EARLY["early"]}], **COMPETING)
     report.save(tmp_path / "plan.html")
@@ -106,6 +113,7 @@ def test_a_subgroup_may_lack_one_of_several_events():
     assert early.baseline.events == table.ill[table.stage == "early"].sum()
 
 
+@pytest.mark.costly
 def test_a_count_stays_a_number_in_a_subgroup_with_only_0_and_1():
     table = followed()
     early = studied(table, "visits ~ age", models=EARLY).models[0].result
@@ -131,6 +139,7 @@ def test_a_rate_does_not_get_a_guessed_linear_model():
     assert plan.models[1].result.warnings == ()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings", "expected"),
     [

@@ -63,6 +63,7 @@ def warnings_of(folder, tables, *, is_masked=False, limits=OWN_CLIENT, **setting
     return result_of(check, Inquiry(question=question, is_masked=is_masked), sites).warnings
 
 
+@pytest.mark.costly
 @MASKS
 @LIMITS
 @pytest.mark.parametrize(
@@ -81,6 +82,7 @@ def test_an_arm_that_loses_outcomes_is_named(tmp_path, is_masked, limits, settin
     assert ":" not in warning  # it follows from the totals, and not from one site
 
 
+@pytest.mark.costly
 @MASKS
 @LIMITS
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from tests.unit.workloads.studies.trials import effects, studied
 FORMULA = "Surv(left, died) ~ arm"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("formula", [FORMULA, f"{FORMULA} + strata(.site)"])
 def test_a_period_has_the_ratio_of_those_who_reach_it_and_an_empty_one_says_so(formula):
     report = paper(cohort(), formula, by="arm", periods=[200, 5000])

@@ -58,6 +58,7 @@ def test_the_rows_outside_the_main_subset_do_not_reveal_the_gaps_of_a_second_coh
     assert "Not in the subset: hidden" in report.to_text("html")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("order", [("second", "all"), ("all", "second"), ("early", "late")])
 def test_cohorts_do_not_nearly_add_up_to_a_shown_total(order):
     table = trial(418)
@@ -76,6 +77,7 @@ def test_cohorts_do_not_nearly_add_up_to_a_shown_total(order):
     assert not re.search(rf"(?<![\w.]){rows[last]}(?![\w.])", report.to_text("json") + str(report))
 
 
+@pytest.mark.costly
 def test_the_overview_names_the_arms_and_what_each_model_allows_for():
     models = {
         "weighted": {"propensity": "arm ~ age + I(age^2)"},

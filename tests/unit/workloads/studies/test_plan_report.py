@@ -47,6 +47,7 @@ def report(content):
     return fedjob.Report(content)
 
 
+@pytest.mark.costly
 def test_the_overview_has_the_exposure_of_each_model(table, report):
     older = table[table.age >= 50]
     expected = smf.logit("ill ~ treated + age", older).fit(disp=0).params["treated"]

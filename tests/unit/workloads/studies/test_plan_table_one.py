@@ -7,6 +7,7 @@ from tests.unit.workloads.studies.trials import effects, studied, trial
 LABELLED = 'factor(grade, levels = c(1, 2, 3), labels = c("a", "b", "c"))'
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("term", "levels"), [("factor(grade)", ("1", "2", "3")), (LABELLED, ("a", "b", "c"))])
 def test_table_one_has_the_confounders_of_a_further_model_as_if_the_main_one_were_weighted(term, levels):
     weights = {"propensity": f"arm ~ log(crp) + older + {term}"}
@@ -28,6 +29,7 @@ def test_a_described_column_gets_the_labels_of_another_model():
     assert grade.levels == ("a", "b", "c")
 
 
+@pytest.mark.costly
 def test_borrowed_confounders_change_neither_the_rows_nor_the_terms_of_the_main_model():
     table = trial()
     table.loc[::9, "crp"] = None

@@ -34,6 +34,7 @@ def figures(result, *, by="arm", with_table_one=False):
     return result.model_dump(exclude=left_out)
 
 
+@pytest.mark.costly
 def test_each_model_has_the_result_that_it_has_alone():
     table = trial(sites=3)
     table.loc[:39, "crp"] = np.nan
@@ -93,6 +94,7 @@ def test_a_model_that_fails_keeps_its_place_and_loses_no_other():
     assert all_warnings(plan)[0].startswith("model 'nobody' has no result")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("main", "reason", "has_table_one"),
     [
@@ -134,6 +136,7 @@ def test_a_missing_column_names_its_model():
         studied(trial(), "ill ~ arm", models={"typo": "ill ~ agee"})
 
 
+@pytest.mark.costly
 def test_large_results_lose_points_of_curves_before_they_lose_a_model(monkeypatch):
     monkeypatch.setattr(results, "MAX_RESULT_BYTES", 30_000)
 
@@ -159,6 +162,7 @@ def test_the_survey_covers_a_column_in_the_rows_of_its_models():
     assert not any("missing in most rows" in line or "are filled" in line for line in survey.warnings)
 
 
+@pytest.mark.costly
 @MASKS
 def test_the_inputs_of_further_models_are_compared(is_masked, tmp_path):
     first, *others = map(clinic, range(4))

@@ -30,6 +30,7 @@ def report():
     return paper(table, "pressure ~ I(arm == 'drug') + stage + smoker + factor(grade) + log(crp)", models=further)
 
 
+@pytest.mark.costly
 def test_the_fitted_rows_give_the_deviance(report):
     table = trial()
     residuals = table.pressure - predictions(report, table).columns["prediction"]

@@ -29,6 +29,7 @@ def with_one_large_weight():
     return table
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("estimand", ["ATE", "ATT", "ATO"])
 def test_weights_by_one_factor_average_the_differences_within_its_levels(estimand):
     table = registry()
@@ -47,6 +48,7 @@ def test_weights_by_one_factor_average_the_differences_within_its_levels(estiman
         assert effect.standard_error == pytest.approx(np.linalg.norm(influences) / len(table))
 
 
+@pytest.mark.costly
 def test_a_weighted_cox_model_has_weighted_curves_and_no_unweighted_test():
     table = registry().assign(died=1)
     result = studied(table, "Surv(months, died) ~ treat", propensity="treat ~ stage")
@@ -85,6 +87,7 @@ def test_settings_that_would_ignore_the_weights_are_refused(settings, problem):
         StudyParameters(**{"formula": "ill ~ treat", "propensity": "treat ~ age", **settings})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("treatment", "problem"),
     [
@@ -121,6 +124,7 @@ def test_a_large_weight_costs_only_its_own_model(strict):
     assert effects(overlap.result)["treat"].standard_error > 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("after", ["weight-limits.done", "model.steps", "model.covariance", "model.sensitivity"])
 def test_a_site_checks_the_coefficients_of_every_step(strict, monkeypatch, after):
     update = Study.update
@@ -135,6 +139,7 @@ def test_a_site_checks_the_coefficients_of_every_step(strict, monkeypatch, after
         studied(registry(), "pressure ~ treat", propensity="treat ~ log(crp)")
 
 
+@pytest.mark.costly
 def test_weights_that_differ_from_one_in_a_few_rows_are_refused(strict):
     table = registry()
     table["marker"] = np.where(table.index < 8, 0, 2 * table.treat - 1)
@@ -143,6 +148,7 @@ def test_weights_that_differ_from_one_in_a_few_rows_are_refused(strict):
         studied(table, "pressure ~ treat", propensity="treat ~ marker")
 
 
+@pytest.mark.costly
 def test_a_small_step_of_the_grid_costs_the_weighted_curves(strict, monkeypatch):
     settings = {"propensity": "treat ~ age", "time_grid": 100}
     formula = "Surv(days, died) ~ treat + strata(.site)"
@@ -196,6 +202,7 @@ def test_the_report_states_the_weights_and_hides_small_counts():
     assert "allowed for the estimation of the weights" in report.methods
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("definition", ["treat == 1", "ifelse(treat == 1, 1, 0)", 'ifelse(treat == 1, "b", "a")'])
 def test_a_derived_treatment_and_the_site_act_like_columns(definition):
     table = registry().eval("place = centre")
@@ -216,6 +223,7 @@ def test_the_balance_of_a_subset_cannot_be_subtracted_from_table_one():
     assert fewer["difference_after"] == 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_poor", [False, True])
 def test_sites_that_send_no_histogram_get_the_overlap_of_the_log_odds(strict, is_poor):
     table = registry()

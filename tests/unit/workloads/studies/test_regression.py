@@ -76,6 +76,7 @@ def test_rows_that_vanish_are_warned_of():
         assert cause in " ".join(result.warnings)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings", "cause"),
     [

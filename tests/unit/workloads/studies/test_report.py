@@ -44,6 +44,7 @@ def report(table):
     return paper(table, "ill ~ ARM * smoker + stage + log(crp)", by="arm", describe=["age"])
 
 
+@pytest.mark.costly
 def test_estimates_are_those_of_the_pooled_rows_and_named_as_in_the_files(table, report):
     adjusted = smf.logit("ill ~ arm * smoker + stage + np.log(crp)", table).fit(disp=0)
     for rows, fit in ((report.coefficients, adjusted), (report.crude, smf.logit("ill ~ arm", table).fit(disp=0))):
@@ -96,6 +97,7 @@ def test_no_crude_ratio_gives_few_events_away(by):
     assert found["coefficients"][1]["estimate"] > 0
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("values", [(1, 0), (2, 1), ("rare", "usual")])
 def test_no_mean_or_difference_gives_a_small_cell_away(values):
     table = trial()

@@ -9,6 +9,7 @@ from tests.unit.workloads.studies.papers import stored_study
 from tests.unit.workloads.studies.trials import trial
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [

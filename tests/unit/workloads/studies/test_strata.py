@@ -8,6 +8,7 @@ def figures(effect):
     return effect.estimate, effect.standard_error, effect.degrees_of_freedom
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [
@@ -30,6 +31,7 @@ def test_strata_give_the_estimates_errors_and_tests_of_a_term_for_the_site(formu
     assert stratified.regression.parameters == fixed.regression.parameters
 
 
+@pytest.mark.costly
 def test_a_property_of_whole_sites_has_no_estimate_and_crude_ones_are_within_sites():
     table = trial(sites=3).eval("beds = 100 + 70 * centre")
     result = studied(table, "ill ~ age + beds + arm + strata(.site)")
@@ -38,6 +40,7 @@ def test_a_property_of_whole_sites_has_no_estimate_and_crude_ones_are_within_sit
     assert figures(effects(result, "crude")["age"]) == pytest.approx(figures(alone))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("formula", ["ill ~ arm + age + strata(.site)", "pressure ~ strata(.site)"])
 def test_the_report_explains_the_missing_intercept(formula):
     page = paper(trial(), formula)._repr_html_()

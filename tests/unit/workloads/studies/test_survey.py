@@ -24,6 +24,7 @@ def test_a_dot_that_differs_between_sites_is_refused(other):
         simulate(Study(formula="ill ~ ."), [patients(0, dose=ROW), patients(1, **other)])
 
 
+@pytest.mark.costly
 @MASKS
 @pytest.mark.parametrize("column", ["age", "ward"])
 def test_a_site_without_rows_is_not_compared(tmp_path, is_masked, column):

@@ -33,6 +33,7 @@ def count_warnings(text, table, formula, **settings):
     return sum(text in line for line in (*end.warnings, *end.results[0].warnings))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("states", "event", "positive", "expected"),
     [
@@ -53,6 +54,7 @@ def test_censored_competing_events_get_one_caveat(states, event, positive, expec
     assert count_warnings("competing", follow_up(states), f"Surv(days, {event}) ~ arm", positive=positive) == expected
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "expected"),
     [

@@ -10,6 +10,7 @@ MATCHING = 'matching is not supported.*estimand="ATT"'
 RANDOM = r"random effects of patients are not supported.*cluster\(id\)"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("settings", "refusal"),
     [

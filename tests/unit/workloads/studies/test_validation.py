@@ -63,6 +63,7 @@ def test_a_published_model_is_validated_and_drawn_without_small_counts():
     assert "coefficients unchanged" in report.methods
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("outcome", "model", "family"),
     [
@@ -84,6 +85,7 @@ def test_default_limits_give_the_curve_of_a_regression_in_place_of_groups(outcom
     assert "auc" not in measures(report)
 
 
+@pytest.mark.costly
 def test_the_curve_of_a_cox_model_has_its_slope_and_expects_the_observed_risk():
     table = cohort(300)
     given = {"coefficients": {"age": 0.05}, "survival": 0.97}
@@ -168,6 +170,7 @@ def test_settings_without_a_meaning_are_refused_before_the_job(formula, settings
         StudyParameters(formula=formula, **{"validation": "leave-site-out", **settings})
 
 
+@pytest.mark.costly
 def test_one_small_site_withholds_the_figures_of_all_sites():
     result = studied(uneven_trial(), "ill ~ age", validation="leave-site-out")
     assert [performance.client for performance in result.validation] == [None]

@@ -65,6 +65,7 @@ def test_members_do_not_name_rare_values(tmp_path):
     assert preparation.feature("ward").levels == ("a", "b", OTHER)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("parts", SPREADS)
 @pytest.mark.parametrize(
     ("labels", "classes"),

@@ -124,6 +124,7 @@ def test_a_long_curve_is_thinned_but_keeps_the_model(tmp_path):
     assert (len(curve), curve[0]["rounds"], curve[-1]["rounds"]) == (201, 3, 1000)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("yes", [2, 30])
 def test_the_sites_get_the_same_report_from_a_log_that_is_too_long_to_keep(tmp_path, monkeypatch, yes):
     job, records, model = stored(tmp_path, losses=np.linspace(0.6, 0.3, 300).tolist())

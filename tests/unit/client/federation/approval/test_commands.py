@@ -126,6 +126,7 @@ def test_a_study_warns_of_masked_sums_that_have_a_place_for_each_site(study, war
     assert any(warning in line for line in policy_of(job).risks(job))
 
 
+@pytest.mark.costly
 def test_a_closed_pipe_causes_no_traceback(site):
     site.announce(a_study("ill ~ age"))
     reader, writer = os.pipe()

@@ -34,6 +34,7 @@ def models(site):
     return [file.read_bytes() for file in sorted(site.path.glob("results/*/model.safetensors"))]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("states", [["Complete"], ["Failed"], ["Complete", "Paused"]])
 def test_a_job_that_is_back_needs_a_new_approval_of_each_analysis(site, states):
     for rounds in (4, 5):

@@ -48,6 +48,7 @@ def reporter_of(site):
     return RefusalReporter(site.mandate, site.policy)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("way_on", [relax_policy, drop_last_row, lambda site: site.approve()])
 async def test_a_refusal_for_the_rows_stops_the_member_until_the_steward_acts(site, way_on, monkeypatch):
     site.edit(trainers=["builtin:linear"])

@@ -24,6 +24,7 @@ def bringing(files, **changes):
     return {"analysis": a_script(code=digest_of(archive), **changes), "archive": archive}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("listed", "job", "is_allowed"),
     [

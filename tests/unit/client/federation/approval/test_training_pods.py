@@ -170,6 +170,7 @@ def test_fine_tuning_needs_its_libraries_only_in_the_pod(site, monkeypatch):
     assert "would refuse" not in text
 
 
+@pytest.mark.costly
 def test_the_offer_warns_of_data_that_pods_do_not_mount(site, set_pods, capsys):
     assert "training pods do not mount" in typed(site, capsys, "offer")
     mount = {"name": "data", "mountPath": str(site.path.resolve())}

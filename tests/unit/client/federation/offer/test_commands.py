@@ -36,6 +36,7 @@ def site(tmp_path, capsys):
     return site
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("values", "categories"), [("{9: 3}", "0123"), ("{9: 2}", "012"), ("{0: 1, 1: 0}", "0129")])
 def test_recoded_values_take_their_categories_along(site, values, categories):
     assert "refused" not in site.run("set", f"{OFFER}.stage.values={values}")
@@ -64,6 +65,7 @@ def test_set_changes_the_offer_and_keeps_the_comments(site):
     assert "approval=Ask" in json.loads((site.folder / "audit.jsonl").read_text())["analysis"]["changes"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("words", "problem"),
     [

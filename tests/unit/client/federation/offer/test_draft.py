@@ -73,6 +73,7 @@ def test_no_marker_reaches_the_catalogue(tmp_path):
         assert not re.search(r"zebra|31337|chart|K-7|rows\.csv|0\.45|160|(?i:rare)", told)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_listed", [False, True])
 def test_rare_values_count_as_without_an_offer(tmp_path, is_listed):
     rows = {

@@ -18,6 +18,7 @@ def entry_of(site):
     return site.site.data["patients"].model_extra
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("count", [8, 60])
 @pytest.mark.parametrize("title", ["Patient Name", "surname", "who"])
 @pytest.mark.parametrize("ids", ["patients", "visits", "none"])
@@ -97,6 +98,7 @@ def without_ids(columns):
     return {name: cells for name, cells in columns.items() if name != "patient_id"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("title", ["surname", "who"])
 def test_names_that_the_catalogue_withholds_reach_no_survey(tmp_path, title):
     columns = without_ids(visits(each=12, **{title: names(60)}))
@@ -123,6 +125,7 @@ def test_a_requested_list_is_published_without_a_group(tmp_path):
     assert site.answer("pulse ~ town") == ACCEPTED
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("title", ["study_id", "id"])
 def test_a_vague_identifier_changes_no_kind(tmp_path, caplog, title):
     columns = without_ids(visits(240, 1, centre=np.resize(names(12), 240), **{title: np.arange(240) % 12}))

@@ -43,6 +43,7 @@ def write_recipients(site, *lines):
     (site.path / "notify.txt").write_text("\n".join(lines))
 
 
+@pytest.mark.costly
 def test_each_recipient_hears_once_of_each_decision_although_another_fails(site, mails, other):
     write_recipients(site, f"json://{other.address}", "# mail", mails.url, mails.url)
     assert not notify_once(site.folder)
@@ -67,6 +68,7 @@ def test_each_recipient_hears_once_of_each_decision_although_another_fails(site,
         assert "~" not in text
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("option", ["", "&format=html", "&format=text"])
 def test_a_purpose_stays_text_in_a_mail_and_reaches_no_chat(site, mails, other, option):
     write_recipients(site, mails.url + option, f"json://{other.address}")

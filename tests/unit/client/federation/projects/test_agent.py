@@ -31,6 +31,7 @@ class VanishingHub:
         return self._notices.pop().model_dump_json(by_alias=True).encode()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("event", ["withdrawal", "bar", "midnight"])
 async def test_the_member_stops_without_the_hub(approved, monkeypatch, event):
     member = []

@@ -95,6 +95,7 @@ def test_only_the_announced_document_is_stored(site):
     assert site.propose() == "AwaitingApproval"
 
 
+@pytest.mark.costly
 def test_an_amendment_is_a_difference_and_the_approved_revision_serves_meanwhile(approved, typed):
     first = approved.project
     second = a_project(revision=2, columns=COLUMNS, researchers=["ada", "eve"])
@@ -136,6 +137,7 @@ def test_a_rejection_holds_until_the_proposal_changes(site, typed):
     assert site.propose(a_project(revision=2, reference="vote 114")) == "AwaitingApproval"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("cause", ["withdrawn its approval", "last day", "coordinator", "left the federation"])
 def test_an_end_stops_members_deletes_the_cohort_and_is_final(approved, monkeypatch, cause):
     approved.ask()
@@ -176,6 +178,7 @@ def after_freezing(patch, event):
     patch.setattr(review, "freeze", disturbed)
 
 
+@pytest.mark.costly
 def test_an_interrupted_approval_runs_nothing_and_can_be_repeated(site, monkeypatch):
     def interrupt():
         raise KeyboardInterrupt
@@ -202,6 +205,7 @@ def test_a_rejection_during_the_freezing_wins(site, monkeypatch):
     assert (site.has_cohort(), site.verdict()) == (False, "Rejected")
 
 
+@pytest.mark.costly
 def test_approving_again_renews_the_refusals_and_ends_a_pause_that_was_shown(approved, typed):
     history = ProjectHistory(approved.folder.project_folder(NAME))
     for number in range(MAX_REFUSALS):

@@ -6,6 +6,7 @@ from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.page.screens import job_screen
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "lines"),
     [
@@ -25,6 +26,7 @@ def test_it_replaces_the_general_outputs(approved, formula, lines):
     assert approved.answer() == "AwaitingApproval: a person has to approve the exception"
 
 
+@pytest.mark.costly
 def test_the_page_has_the_same_screen(approved):
     approved.ask(approved.study("ill ~ I(age > 30)"), exception="planned")
     screen = job_screen(approved.folder, JobStore(approved.folder).read(approved.notice.uid))

@@ -38,6 +38,7 @@ def test_a_signed_analysis_runs_without_a_person_and_without_the_source_file(app
     assert (line["project"], line["researcher"]) == (NAME, "ada")
 
 
+@pytest.mark.costly
 def test_a_signed_job_outside_the_project_is_refused(approved):
     study = approved.study
     other_data = study()
@@ -155,6 +156,7 @@ def test_only_an_approved_amendment_brings_back_a_removed_researcher(approved):
     assert approved.ask() == "Approved"
 
 
+@pytest.mark.costly
 def test_no_job_spans_two_versions_of_the_cohort(approved):
     approved.ask()
     forget(approved.folder, "patients", ["chart=K-49"])
@@ -166,6 +168,7 @@ def removals_in_the_log(site):
     return [line["project"] for line in site.audit() if line.get("analysis") == {"event": "patient removed"}]
 
 
+@pytest.mark.costly
 def test_a_new_job_waits_for_an_interrupted_removal_which_the_agent_finishes_and_audits(approved, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(changes, "_run_child", program.outcome_json)
@@ -184,6 +187,7 @@ def test_a_new_job_waits_for_an_interrupted_removal_which_the_agent_finishes_and
     assert "new analyses wait" not in approved.screen()
 
 
+@pytest.mark.costly
 def test_a_removal_is_audited_once(approved):
     forget(approved.folder, "patients", ["chart=K-49"])
     assert removals_in_the_log(approved) == [NAME]
@@ -191,12 +195,14 @@ def test_a_removal_is_audited_once(approved):
     assert removals_in_the_log(approved) == [NAME]
 
 
+@pytest.mark.costly
 def test_the_agent_audits_a_removal_that_outlives_its_command(approved):
     changes.forget(approved.policy, approved.folder.projects, "patients", ["chart=K-49"])
     approved.verdict()
     assert removals_in_the_log(approved) == [NAME]
 
 
+@pytest.mark.costly
 def test_many_analyses_neither_fill_the_list_nor_displace_the_state_of_other_jobs(approved, typed, monkeypatch):
     def complete(analysis):
         approved.start()

@@ -25,6 +25,7 @@ def ask(site, formula=CURVES, *, ends=None, exception=None, **settings):
     return answer
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("state", ["Complete", "Active"])
 def test_a_second_grid_has_to_share_the_steps_of_the_first(approved, state):
     assert ask(approved, timeGrid=20, ends=state) == "Approved"
@@ -40,6 +41,7 @@ def test_the_models_of_one_plan_are_compared(approved):
     assert "could differ by one patient" in ask(approved, timeGrid=20, models={"other": {"timeGrid": 21}})
 
 
+@pytest.mark.costly
 def test_a_failed_job_or_an_exception_fixes_no_grid(approved):
     ask(approved, timeGrid=1, ends="Failed")
     ask(approved, timeGrid=7, exception="as published", ends="Complete")

@@ -42,6 +42,7 @@ def test_a_steward_who_allows_an_overlap_is_warned_and_the_hub_is_told(site, typ
     assert logged_overlaps(site) == ["This site has allowed other jobs on the project's patients"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_ended", [False, True])
 def test_the_other_stewards_read_of_it_once(site, caplog, is_ended):
     site.accept()

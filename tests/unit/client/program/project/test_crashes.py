@@ -36,6 +36,7 @@ async def assert_work_goes_on(sites):
     assert len({sites.history(site).read().committed.digest for site in SITES}) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("commits", [0, 1, 2])
 async def test_a_killed_analysis_counts_if_any_site_has_committed_it(sites, commits):
     killed = await sites.job(FIRST)
@@ -48,6 +49,7 @@ async def test_a_killed_analysis_counts_if_any_site_has_committed_it(sites, comm
     await assert_work_goes_on(sites)
 
 
+@pytest.mark.costly
 async def test_a_job_goes_on_after_all_programs_have_crashed_again_and_again(sites):
     job = await sites.job(FIRST)
     lifetime = 0
@@ -72,6 +74,7 @@ async def test_a_job_goes_on_after_all_programs_have_crashed_again_and_again(sit
     assert {sites.history(site).read().committed.sequence for site in SITES} == {1}
 
 
+@pytest.mark.costly
 async def test_a_committed_job_repeats_its_sums_after_the_ledger_has_grown(sites):
     job = await sites.job(FIRST)
     verdict = await job.run()
@@ -81,6 +84,7 @@ async def test_a_committed_job_repeats_its_sums_after_the_ledger_has_grown(sites
     assert {sites.history(site).read().committed.sequence for site in SITES} == {2}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(1, 7))
 async def test_of_two_analyses_at_once_at_most_one_sends_sums(sites, seed):
     schedule = random.Random(seed)
@@ -108,6 +112,7 @@ async def test_of_two_analyses_at_once_at_most_one_sends_sums(sites, seed):
     await assert_work_goes_on(sites)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("content", "problem"), [("{}", "has lost a part"), ('{"comm', "is damaged")])
 async def test_a_site_without_its_history_stops_the_project_until_that_is_restored(sites, content, problem):
     await sites.verdict(FIRST)

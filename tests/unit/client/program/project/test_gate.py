@@ -19,6 +19,7 @@ from tests.unit.client.program.project.sites import ROWS, SITES, SiteRefusalErro
 ONE_PATIENT = "pressure ~ I(age > 50) + I(age > 51)"
 
 
+@pytest.mark.costly
 async def test_three_women_at_each_site_are_enough_and_no_site_tells_its_rows(sites):
     job = await sites.job("pressure ~ age + sex")
     verdict = await job.run()
@@ -30,6 +31,7 @@ async def test_three_women_at_each_site_are_enough_and_no_site_tells_its_rows(si
     assert {sites.history(site).standing().refusals for site in SITES} == {0}
 
 
+@pytest.mark.costly
 async def test_the_strictest_limit_holds_at_all_sites(sites):
     sites.set_limits("east", minCell=7)
     assert "sex" in (await sites.verdict("pressure ~ sex")).refusal
@@ -39,6 +41,7 @@ async def test_the_strictest_limit_holds_at_all_sites(sites):
         await job.step(Transcript(terms=terms.model_copy(update={"min_cell": 5})))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("formula", [ONE_PATIENT, "pressure ~ age"])
 async def test_no_sum_leaves_before_the_verdict_is_committed(sites, formula):
     job = await sites.job(formula)
@@ -74,6 +77,7 @@ async def test_a_refusal_names_no_site_and_is_audited(sites):
     assert not any(sites.history(site).has_sent_sums() for site in SITES)
 
 
+@pytest.mark.costly
 async def test_refusals_are_limited_until_the_stewards_renew_and_repeats_are_free(sites, monkeypatch):
     monkeypatch.setattr(project_history, "MAX_REFUSALS", 2)
     for formula in (ONE_PATIENT, ONE_PATIENT, f"{ONE_PATIENT} + sex", ONE_PATIENT):
@@ -85,17 +89,20 @@ async def test_refusals_are_limited_until_the_stewards_renew_and_repeats_are_fre
     assert (await sites.verdict("pressure ~ age")).clearance
 
 
+@pytest.mark.costly
 async def test_an_exception_needs_all_stewards(sites):
     assert (await sites.verdict(ONE_PATIENT, exception=SITES[:2])).refusal
     assert (await sites.verdict(ONE_PATIENT, exception=SITES)).clearance.is_exception
     assert (await sites.verdict("pressure ~ pulse")).refusal
 
 
+@pytest.mark.costly
 async def test_an_analysis_by_site_needs_enough_patients_at_each(sites):
     assert (await sites.verdict("pressure ~ sex + .site")).refusal
     assert not (await sites.verdict("pressure ~ age + .site")).clearance.is_pooled
 
 
+@pytest.mark.costly
 async def test_a_withdrawal_stops_the_running_analysis_and_the_next_one_says_so(sites):
     assert not (await sites.verdict("pressure ~ age")).clearance.has_changed_cohort
     job = await sites.job("pressure ~ age")
@@ -112,6 +119,7 @@ async def test_a_withdrawal_stops_the_running_analysis_and_the_next_one_says_so(
         assert job.survey.sites[0].summary.rows <= sum(ROWS.values()) - 5
 
 
+@pytest.mark.costly
 async def test_a_project_pauses_if_too_few_remain_until_all_stewards_go_on(sites):
     assert (await sites.verdict("pressure ~ sex")).clearance
     for _, patient in patients("south")[:2].iterrows():

@@ -54,6 +54,7 @@ async def test_a_refused_analysis_blocks_no_other_job(sites):
     await sites.ordinary("north", "pressure ~ age")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("formula", [NEEDS_COVER, "pressure ~ age + .site"])
 async def test_nothing_else_sums_a_projects_columns_over_some_of_its_patients(sites, formula):
     assert (await sites.verdict(formula)).clearance
@@ -73,6 +74,7 @@ async def test_a_project_is_refused_after_a_job_on_some_of_its_patients(sites):
     assert (await sites.verdict("pressure ~ 1", project="old", terms={"subset": "age > 50"})).clearance
 
 
+@pytest.mark.costly
 async def test_projects_on_other_patients_or_columns_run_until_an_amendment_joins_them(sites):
     young = {"project": "young", "terms": {"subset": "age < 50"}}
     old = {"project": "old", "terms": {"subset": "age >= 50", "columns": ["pressure", "age", "hdl"]}}
@@ -87,6 +89,7 @@ async def test_projects_on_other_patients_or_columns_run_until_an_amendment_join
     assert "another project" in amended.refusal
 
 
+@pytest.mark.costly
 async def test_projects_that_overlapped_before_this_rule_go_on(sites, monkeypatch):
     second = {"project": "second", "terms": {"subset": "age < 50"}}
     pair = {"project": "pair", "sites": SITES[:2], "terms": {"subset": "age > 44", "columns": ["pressure", "age"]}}
@@ -106,6 +109,7 @@ async def test_projects_that_overlapped_before_this_rule_go_on(sites, monkeypatc
         await sites.job("pressure ~ 1", **pair | {"project": "new-pair"})
 
 
+@pytest.mark.costly
 async def test_rows_that_differ_by_one_patient_are_refused_in_both_orders(sites):
     await sites.verdict("pressure ~ age + .site")
     with pytest.raises(SiteRefusalError, match="shares patients and columns"):
@@ -119,6 +123,7 @@ async def test_rows_that_differ_by_one_patient_are_refused_in_both_orders(sites)
     assert (await sites.verdict("pressure ~ age", exception=SITES)).clearance
 
 
+@pytest.mark.costly
 async def test_a_second_project_needs_the_consent_of_the_first_and_then_gets_no_cover(sites):
     await sites.verdict(NEEDS_COVER)
     assert "another project" in (await sites.verdict("pressure ~ age", project="second", exception=SITES)).refusal
@@ -129,6 +134,7 @@ async def test_a_second_project_needs_the_consent_of_the_first_and_then_gets_no_
     assert not (await sites.verdict("pressure ~ age", project="second")).clearance.is_pooled
 
 
+@pytest.mark.costly
 async def test_a_job_that_begins_during_the_screening_takes_the_cover_away(sites):
     sites.allow_overlap("risk")
     job = await sites.job(NEEDS_COVER)
@@ -138,6 +144,7 @@ async def test_a_job_that_begins_during_the_screening_takes_the_cover_away(sites
         await job.run()
 
 
+@pytest.mark.costly
 async def test_trees_cannot_hold_out_a_few_patients_nor_a_few_more_than_before(sites):
     async def trees(held_out):
         sites.set_limits("north", table={"heldOut": held_out})

@@ -27,17 +27,20 @@ def verdict(sites, monkeypatch):
     return ask
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("first", "second"), [(ALL_ROWS, ALL_BUT_ONE), (STUDY, ALL_BUT_ONE), (ALL_BUT_ONE, STUDY)])
 async def test_rows_that_differ_by_one_patient_are_refused(verdict, first, second):
     assert (await verdict(first)).clearance
     assert "earlier job" in (await verdict(second)).refusal
 
 
+@pytest.mark.costly
 async def test_equal_rows_are_accepted(verdict):
     for asked in (STUDY, ALL_ROWS, STUDY):
         assert (await verdict(asked)).clearance
 
 
+@pytest.mark.costly
 async def test_trees_and_studies_go_on_after_a_small_refresh(sites):
     for formula in (STUDY, None):
         assert (await sites.verdict(formula)).clearance

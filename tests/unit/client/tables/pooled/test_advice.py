@@ -25,6 +25,7 @@ def test_the_gaps_of_an_earlier_outcome_are_named(sites):
     assert not sites.refusal("ill ~ sex + weight", subset="!is.na(crp)")
 
 
+@pytest.mark.costly
 def test_a_later_column_with_few_gaps_can_be_used_as_advised(sites):
     assert not sites.refusal("sex ~ age")
     assert "missing values in crp;" in sites.refusal("crp ~ sex")

@@ -17,6 +17,7 @@ def isolates(weights, min_cell=5, owners=None):
     return bool(IsolationSearch(min_cell, work=np.inf).isolated(matrix, owners))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("min_cell", "visits"), [(5, 1), (10, 1), (5, 3)])
 def test_work_goes_on_after_a_withdrawal_that_others_hide(tmp_path, min_cell, visits):
     owners = np.arange(300) // visits
@@ -35,6 +36,7 @@ def test_work_goes_on_after_a_withdrawal_that_others_hide(tmp_path, min_cell, vi
     assert not sites.refusal("ill ~ age + a + crp + sex")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rows", [150, 3000])
 def test_each_patient_of_a_set_would_have_caused_the_same_change(tmp_path, rows):
     tables = made_up(rows=rows)
@@ -48,6 +50,7 @@ def test_each_patient_of_a_set_would_have_caused_the_same_change(tmp_path, rows)
         assert all((tables[0][name][left_out] == level).sum() >= 5 for level in LEVELS[name])
 
 
+@pytest.mark.costly
 def test_those_who_are_left_out_do_not_resemble_the_patient(tmp_path):
     sites = Sites(tmp_path, made_up(rows=1000))
     assert not sites.refusal("ill ~ sex + age")
@@ -100,6 +103,7 @@ def test_nobody_hides_one_of_three_in_a_group(tmp_path):
     assert sites.hiding(0, row=0) is None
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("counts", "formula"), [((7, 40, 1), "weight ~ a"), ((7, 40, 0), "weight ~ a + .site")])
 def test_a_project_pauses_if_the_remaining_patients_are_too_few(tmp_path, counts, formula):
     sites = Sites(tmp_path, with_a(counts))
@@ -120,6 +124,7 @@ def test_a_higher_limit_applies_to_earlier_columns(tmp_path):
     assert sites.ask("crp ~ a").is_paused
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("sites_with_new_rows", [0, 1, 3])
 def test_a_refresh_may_not_add_one_patient_to_a_group(tmp_path, sites_with_new_rows):
     sites = Sites(tmp_path, made_up(seed=1))
@@ -129,6 +134,7 @@ def test_a_refresh_may_not_add_one_patient_to_a_group(tmp_path, sites_with_new_r
     assert bool(sites.refusal("weight ~ a")) == bool(sites_with_new_rows)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(4))
 def test_no_observer_can_combine_the_weights_of_a_random_series(tmp_path, seed):
     random = np.random.default_rng(seed)

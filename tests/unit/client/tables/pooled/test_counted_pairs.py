@@ -30,6 +30,7 @@ def with_one_old_and_heavy(diagnosis, sites=3):
     return [table | {"heavy": (table["weight"] >= 90) * 1, "old": (table["age"] >= 70) * 1} for table in tables]
 
 
+@pytest.mark.costly
 def test_the_only_old_and_heavy_patient_gets_the_same_refusals_with_or_without_the_diagnosis(tmp_path):
     answers = []
     for diagnosis in (0, 1):
@@ -40,12 +41,14 @@ def test_the_only_old_and_heavy_patient_gets_the_same_refusals_with_or_without_t
         assert answer.startswith("statistics.minCell"), attempt
 
 
+@pytest.mark.costly
 def test_a_small_count_without_a_further_attribute_is_accepted(tmp_path):
     sites = Sites(tmp_path, with_one_old_and_heavy(1), FLAGS)
     assert not sites.refusal("crp ~ heavy + old + a")
     assert not sites.refusal("heavy ~ a * sex")
 
 
+@pytest.mark.costly
 def test_two_thresholds_may_not_differ_by_one_patient_within_a_group(tmp_path):
     tables = made_up(rows=600)
     for table in tables:

@@ -25,6 +25,7 @@ def test_ordinary_uses_are_accepted(tmp_path, definition, settings):
     assert not sites.refusal(derived={"x": definition}, **settings)
 
 
+@pytest.mark.costly
 def test_a_name_adds_nothing_to_the_ledger_and_hides_nothing_from_it(tmp_path):
     tables = made_up(rows=200)
     tables[0]["age"][0] = 50
@@ -37,6 +38,7 @@ def test_a_name_adds_nothing_to_the_ledger_and_hides_nothing_from_it(tmp_path):
     assert described.refusal or described.withheld
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("gaps", "is_refused"), [(1, True), (40, False)])
 def test_two_analyses_with_na_rm_cannot_isolate_the_gaps(tmp_path, gaps, is_refused):
     tables = made_up(rows=300)

@@ -87,6 +87,7 @@ OUTSIDE = [
 ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("expression", OUTSIDE)
 def test_any_other_expression_needs_a_steward_wherever_it_stands(expression):
     derived = {"derived": {"x": expression}}

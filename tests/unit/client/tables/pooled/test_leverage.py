@@ -21,6 +21,7 @@ def with_heaviest(weight, beside=16):
     return tables
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("beside", [0, 16])
 def test_a_narrow_group_may_not_turn_the_heaviest_patient_into_an_outlier(tmp_path, beside):
     sites = Sites(tmp_path, with_heaviest(130, beside))
@@ -44,6 +45,7 @@ def test_the_same_group_passes_without_the_outlier(tmp_path):
     assert not Sites(tmp_path, with_heaviest(102)).refusal("crp ~ pmax(weight, 100)")
 
 
+@pytest.mark.costly
 def test_an_outlier_of_the_table_stops_its_square_and_products_but_not_the_column(tmp_path):
     tables = made_up(rows=150)
     tables[1]["crp"][0] = 5000

@@ -26,6 +26,7 @@ def remainders(matrix, owners, deleted):
     return np.array([matrix[~np.isin(owners, some)] for some in combinations(range(11), deleted)])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rows_of_a_patient", [1, 3])
 def test_a_column_stays_new_without_any_set_smaller_than_its_depth(rows_of_a_patient):
     seen = set()
@@ -37,6 +38,7 @@ def test_a_column_stays_new_without_any_set_smaller_than_its_depth(rows_of_a_pat
     assert seen >= {2, 3, 4}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("rows_of_a_patient", [1, 3])
 def test_the_search_finds_a_smallest_isolated_set(rows_of_a_patient):
     seen = set()

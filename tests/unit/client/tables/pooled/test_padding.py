@@ -22,6 +22,7 @@ def sites(tmp_path):
     return Sites(tmp_path, tables)
 
 
+@pytest.mark.costly
 def test_a_padded_group_may_not_hide_one_patient(sites):
     padded = f"({OLD} & {HEAVY}) | {KNOWN}"
     with_diagnosis = f"({OLD} & {HEAVY} & a == 1) | (weight > 70 & weight < 72)"
@@ -44,11 +45,13 @@ def test_two_groups_may_not_differ_by_one_patient_and_known_values(sites):
     assert SMALL in sites.refusal("sbp ~ I(weight > 99.09 & sbp > 119.5)")
 
 
+@pytest.mark.costly
 def test_everyday_conditions_on_summed_columns_are_accepted(sites):
     assert not sites.refusal("ill ~ age + sex + I(weight > 80)", subset="age >= 35")
     assert not sites.refusal("ill ~ sbp + I(sbp >= 130 | a == 1)", subset="age >= 35")
     assert not sites.refusal("weight ~ age * I(age > 60) + sex", subset="age >= 35 & weight < 95")
 
 
+@pytest.mark.costly
 def test_two_criteria_of_inclusion_need_no_patient_who_fails_both(sites):
     assert not sites.refusal("ill ~ age + weight + sex", subset="age < 77 & weight < 95")

@@ -32,6 +32,7 @@ def with_one_aged_fifty():
     return tables
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_complete", [True, False])
 def test_ordinary_analyses_follow_each_other(tmp_path, is_complete):
     tables = made_up(rows=500)
@@ -73,6 +74,7 @@ def test_a_repeated_analysis_takes_one_exchange(tmp_path):
     assert sites.totals == [[0]]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("counts", "answer"),
     [
@@ -98,6 +100,7 @@ def test_the_visits_of_one_patient_count_once(tmp_path):
     assert not sites.refusal("weight ~ b + age")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("levels", [LEVELS, {}], ids=["declared", "undeclared"])
 def test_two_main_effects_may_not_meet_in_one_patient(tmp_path, levels):
     tables = with_a([40, 40, 40])
@@ -125,6 +128,7 @@ def test_three_analyses_may_not_leave_one_patient(tmp_path):
     assert SMALL in sites.refusal("weight ~ c")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [
@@ -214,6 +218,7 @@ def test_a_site_whose_sums_are_known_hides_nobody(tmp_path):
     assert (verdict.refusal, verdict.is_pooled, verdict.withheld) == (None, False, ())
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("counts", "passes"), [([40, 40, 1], False), ([40, 40, 2, 2], False), ([40, 40, 3, 2], True)])
 def test_a_group_within_strata_has_to_pass_without_any_two_sites(tmp_path, counts, passes):
     sites = Sites(tmp_path, with_a(counts))
@@ -231,6 +236,7 @@ def test_a_site_without_events_hides_nobody_within_strata(tmp_path):
     assert EACH_SITE in sites.refusal("stage ~ a + age + strata(.site)", model="poisson")
 
 
+@pytest.mark.costly
 def test_an_exception_serves_one_analysis(tmp_path):
     tables = with_a([1, 0, 0])
     tables[2]["sex"][2:] = "male"
@@ -245,6 +251,7 @@ def test_an_exception_serves_one_analysis(tmp_path):
     assert not sites.refusal("crp ~ age + .site")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("formula", "cause"),
     [

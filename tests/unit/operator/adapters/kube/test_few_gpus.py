@@ -84,6 +84,7 @@ async def block(cluster, first, second):
         await asyncio.sleep(4)
 
 
+@pytest.mark.costly
 def test_a_started_job_gets_its_gpu_back_from_a_waiting_one():
     async def scenario(loop, rng):
         async with cluster_with(loop, rng, 4) as cluster:
@@ -99,6 +100,7 @@ def test_a_started_job_gets_its_gpu_back_from_a_waiting_one():
     play(0, scenario)
 
 
+@pytest.mark.costly
 def test_jobs_under_one_quota_do_not_block_each_other():
     async def scenario(loop, rng):
         async with cluster_with(loop, rng, 8, quota=2) as cluster:
@@ -112,6 +114,7 @@ def test_jobs_under_one_quota_do_not_block_each_other():
     play(0, scenario)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("role", ["Receiving", "Giving"])
 def test_a_trial_survives_a_restart_of_the_operator(role):
     async def scenario(loop, rng):
@@ -127,6 +130,7 @@ def test_a_trial_survives_a_restart_of_the_operator(role):
     play(0, scenario)
 
 
+@pytest.mark.costly
 def test_an_older_job_that_no_node_matches_gets_one_trial_and_then_gives_way():
     groups = [{"name": "a", "replicas": 2, "gpus": 1}, {"name": "b", "replicas": 1, "gpus": 1, "template": NOWHERE}]
 
@@ -183,6 +187,7 @@ def digests(seed, *nodes, evictions):
     return play(seed, scenario)[1]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (0, 1, 3))])
 def test_random_jobs_and_evictions_on_too_few_gpus_all_finish_with_their_digests(seed):
     crowded, gifts = digests(seed, 2, 2, evictions=8)
@@ -190,6 +195,7 @@ def test_random_jobs_and_evictions_on_too_few_gpus_all_finish_with_their_digests
     assert (crowded, 0) == digests(seed, 64, evictions=0)
 
 
+@pytest.mark.costly
 def test_without_the_rule_they_block_each_other():
     with patch.object(contenders, "first_offer", lambda _: None), pytest.raises(AssertionError, match="Insufficient"):
         digests(0, 2, 2, evictions=8)

@@ -87,6 +87,7 @@ async def test_a_spec_that_is_nested_too_deeply_is_refused(api, store):
     assert api.find(JOBS, "mnist")["status"]["reason"] == Reason.INVALID_SPEC
 
 
+@pytest.mark.costly
 async def test_a_large_spec_is_refused_and_not_kept(api, store):
     template = {"spec": {"x": [{} for _ in range(100_000)]}}
     change(api, spec={**document()["spec"], "clientGroups": [{"name": "c", "replicas": 1, "template": template}]})
@@ -196,6 +197,7 @@ async def test_rejections_are_written_sequentially(api, monkeypatch):
     assert at_once == [1, 1, 1]
 
 
+@pytest.mark.costly
 async def test_a_long_problem_list_is_truncated(api, store):
     nonsense(api, **{f"field{number}": 1 for number in range(500)})
     with pytest.raises(UnreadableJobError, match=r"and 495 more"):

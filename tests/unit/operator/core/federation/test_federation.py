@@ -121,6 +121,7 @@ def test_the_absence_of_a_site_costs_nothing(moment, privacy):
     assert_cost_nothing(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("seconds", [10, pytest.param(LONG, marks=pytest.mark.slow)])
 def test_more_rounds_wait_for_a_new_approval(seconds):
     world = world_of(HASTY.policy(onQuorumLoss="Fail"))

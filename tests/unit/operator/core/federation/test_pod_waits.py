@@ -80,6 +80,7 @@ def warnings(world):
     return [change.reason for after, before in pairs for change in changes(after, before) if change.is_warning]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("privacy", [None, pytest.param(MASKS, marks=pytest.mark.slow)])
 def test_waiting_for_the_first_pod_costs_no_attempt_at_starting(privacy):
     world, idle = world_of(STRICT.having(privacy=privacy)), []
@@ -93,6 +94,7 @@ def test_waiting_for_the_first_pod_costs_no_attempt_at_starting(privacy):
     assert_cost_nothing(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("privacy", [None, pytest.param(MASKS, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("step", [initial_model, training, evaluation])
 def test_waiting_for_a_later_pod_costs_neither_attempts_nor_deadlines(step, privacy):
@@ -132,6 +134,7 @@ def test_a_short_wait_costs_no_attempt_and_gives_no_event():
     assert Reason.WAITING_AT_SITE not in {status.reason for status in world.statuses}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("step", [training, evaluation])
 def test_a_step_has_its_whole_deadline_after_a_wait(step):
     world = world_of(STRICT)
@@ -195,6 +198,7 @@ def test_a_suspension_during_a_wait_counts_once():
     assert_cost_nothing(world)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("step", [None, training])
 def test_a_job_goes_on_without_a_waiting_site_that_it_does_not_need(step):
     world = world_of(SPARING.rounds(1))
@@ -209,6 +213,7 @@ def test_a_job_goes_on_without_a_waiting_site_that_it_does_not_need(step):
     assert_cost_nothing(world)
 
 
+@pytest.mark.costly
 def test_a_long_join_wait_for_a_queued_site_costs_no_attempt_at_starting():
     world = world_of(SPARING.having(joinWaitSeconds=5000))
     lacking(world, "east", since=is_starting, seconds=LONG)

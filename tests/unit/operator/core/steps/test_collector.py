@@ -79,6 +79,7 @@ async def surveyed(folder, privacy, older=()):
         yield operator
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("privacy", "route", "questions"), [(None, "/v1/survey", 2), (MASKED, "/v1/secure/survey", 1)])
 async def test_a_client_without_steps_is_asked_at_its_route_for_the_same_survey(tmp_path, privacy, route, questions):
     async with surveyed(tmp_path / "new", privacy) as new, surveyed(tmp_path / "mixed", privacy, [1]) as mixed:
@@ -86,6 +87,7 @@ async def test_a_client_without_steps_is_asked_at_its_route_for_the_same_survey(
     assert (mixed.paths.count(route), mixed.paths.count("/v1/steps")) == (questions, 2 * questions)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("crash_at", [None, 4, 9, 10, 16], ids=["undisturbed", "masking", "between", "asked", "sealed"])
 async def test_the_comparison_follows_the_masked_survey_also_after_a_crash(tmp_path, monkeypatch, crash_at):
     monkeypatch.setitem(SITES["north"], "age", [12 * years for years in SITES["north"]["age"]])
@@ -101,6 +103,7 @@ async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tm
     assert "clients-2: too old for the comparison of the sites, so the sites were not compared" in warning
 
 
+@pytest.mark.costly
 async def test_after_a_crash_the_survey_waits_for_a_site_that_was_in_its_sum(tmp_path):
     async with surveyed(tmp_path, MASKED) as operator:
         first = await operator.survey()
@@ -109,6 +112,7 @@ async def test_after_a_crash_the_survey_waits_for_a_site_that_was_in_its_sum(tmp
         assert await operator.survey(crash_at=0) == first
 
 
+@pytest.mark.costly
 async def test_an_error_of_the_comparison_fails_the_job(tmp_path, monkeypatch):
     monkeypatch.setitem(SITES["north"], "ill", [2 - ill for ill in SITES["north"]["ill"]])
     async with surveyed(tmp_path, MASKED) as operator:
@@ -116,6 +120,7 @@ async def test_an_error_of_the_comparison_fails_the_job(tmp_path, monkeypatch):
             await operator.survey()
 
 
+@pytest.mark.costly
 async def test_sites_answer_one_set_of_pooled_figures_in_a_job(tmp_path, monkeypatch):
     async with surveyed(tmp_path, MASKED) as operator:
         await operator.survey()

@@ -25,6 +25,7 @@ TASKS = pytest.mark.parametrize("classes", [0, 2, 3])
 SMALL = Boosting(depth=4, learning_rate=0.3, min_leaf_rows=5, bins=32)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("classes", "weights"), [(0, None), (2, (0.5, 7)), (3, (3, 0.1, 1))])
 def test_the_trees_are_those_of_a_search_through_all_splits(classes, weights):
     table = replace(mixed_table(400, classes), weights=weights)
@@ -58,6 +59,7 @@ def test_the_trees_are_those_of_xgboost_if_each_value_has_a_bin(classes, objecti
     assert forest.importance().gain == pytest.approx([gains.get(f"f{column}", 0) for column in range(5)], rel=1e-4)
 
 
+@pytest.mark.costly
 @TASKS
 def test_the_bits_depend_on_neither_sites_nor_order_nor_threads(classes, monkeypatch):
     table, random = mixed_table(1500, classes), np.random.default_rng(1)
@@ -69,6 +71,7 @@ def test_the_bits_depend_on_neither_sites_nor_order_nor_threads(classes, monkeyp
     assert as_bytes(last_state(SMALL, shuffled, 4)) == expected
 
 
+@pytest.mark.costly
 @TASKS
 @pytest.mark.parametrize("chance", [0.2, 1])
 def test_a_site_may_lose_its_cache_before_any_query(classes, chance):
@@ -83,6 +86,7 @@ def test_a_site_may_lose_its_cache_before_any_query(classes, chance):
     assert as_bytes(last_state(SMALL, sites, 5, before=forget)) == as_bytes(last_state(SMALL, [Site(table)], 5))
 
 
+@pytest.mark.costly
 @TASKS
 def test_a_cache_of_other_trees_changes_nothing(classes):
     table = mixed_table(600, classes)
@@ -156,6 +160,7 @@ def test_a_constant_label_gives_trees_without_a_split(label):
     assert (forest.sizes.tolist(), {*forest.margins(table.x).ravel()}) == ([1, 1], {label})
 
 
+@pytest.mark.costly
 def test_a_warm_start_takes_more_rows_and_larger_errors():
     earlier, table = grow(mixed_table(60, 0), 1), mixed_table(2000, 0, seed=1)
     table = replace(table, outcome=table.outcome + 1e15)
@@ -173,6 +178,7 @@ def test_a_warm_start_needs_the_same_inputs_and_enough_bins():
         grow(replace(table, levels={3: 6, 4: 40}), 1, start=earlier)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("levels", [2, 32, 33, 255, 256, 1500])
 def test_one_split_separates_any_set_of_categories(levels):
     codes = np.append(np.tile(np.arange(levels), 3), [np.nan] * 3)
