@@ -1,7 +1,7 @@
 """Compare the accuracy of differential privacy for records with that of the same training in Opacus.
 
 fedjob runs examples/81-record-privacy.yaml. Opacus trains on the same parts of the data with the same settings, and its
-models are averaged in the same way. Needs the environment of ``make test-adapters``.
+models are averaged in the same way. Needs the environment of ``make test-torch``.
 """
 
 import argparse

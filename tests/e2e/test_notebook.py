@@ -6,12 +6,11 @@ import os
 import pytest
 
 from tests.e2e.installation import IMAGE_SECONDS, load
-from tests.e2e.test_own_images import HAS_ROOM
 from tests.support.kubectl import command
 from tests.support.repository import ROOT
 
 
-@HAS_ROOM
+@pytest.mark.huge
 @pytest.mark.timeout(2400)
 def test_a_pytorch_model_from_a_cell_gives_the_local_digest_on_a_cluster(kubectl, cluster, tmp_path):
     if "FEDJOB_E2E_TAG" not in os.environ:

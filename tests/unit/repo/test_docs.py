@@ -101,10 +101,12 @@ def test_examples_are_valid(path):
     load_manifest(path, ())
 
 
-def test_help_lists_every_target():
+def test_help_lists_every_target_but_the_parts_of_suites():
     shown = subprocess.run(["make", "-s", "help"], cwd=ROOT, text=True, capture_output=True, check=True).stdout
     listed = set(re.findall(r"^  ([a-z][a-z0-9-]*) +\S", shown, re.MULTILINE))
-    assert listed == TARGETS
+    of_tests = {target for target in TARGETS if target.startswith(("test", "e2e"))}
+    assert TARGETS - of_tests <= listed <= TARGETS
+    assert len(listed & of_tests) <= 12
 
 
 def test_the_map_names_every_folder():

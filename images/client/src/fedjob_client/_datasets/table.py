@@ -77,5 +77,5 @@ class NotSurveyedError(DataError):
 
 @built_in("table", TableParameters, needs_path=True)
 def table(*_: object) -> Source:
-    """Refuse: no site can compute the examples of its table alone."""
+    """A table with named columns. The survey gives all sites the same preprocessing."""
     raise NotSurveyedError("data table: call context.load_data() in the trainer's constructor, so that it is surveyed")

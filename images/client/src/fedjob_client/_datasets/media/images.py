@@ -31,7 +31,7 @@ class ImagesParameters(ExampleParameters):
 
 @built_in("images", ImagesParameters, needs_path=True)
 def images(*_: object) -> Source:
-    """Refuse: no site can number its classes alone."""
+    """Image files in a folder. The survey numbers the classes of all sites."""
     raise NotSurveyedError(
         "data images: call context.load_data() in the trainer's constructor, so that its classes are surveyed"
     )

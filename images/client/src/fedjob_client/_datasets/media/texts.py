@@ -38,5 +38,5 @@ class TextsParameters(ExampleParameters):
 
 @built_in("texts", TextsParameters, needs_path=True)
 def texts(*_: object) -> Source:
-    """Refuse: no site can number its classes alone."""
+    """Texts in a file or folder. The survey numbers the classes of all sites."""
     raise NotSurveyedError("data texts: call context.load_data() in the trainer's constructor, so that it is surveyed")
