@@ -8,6 +8,7 @@ import inspect
 import subprocess
 import sys
 from collections.abc import Iterator
+from enum import Enum
 from fnmatch import fnmatchcase
 from functools import cache
 from importlib import import_module
@@ -31,6 +32,7 @@ WORKLOADS: Final = ROOT / "workloads/src/fedjob_workloads"
 TABLES: Final = {
     "STRATEGIES": ("fedjob_protocol.strategies.*", "fedjob_workloads.*.algorithm"),
     "MODELS": ("fedjob_client._models.*", "fedjob_workloads.*.declaration"),
+    "STUDY_FAMILIES": ("fedjob_workloads._studies.*",),
     "DATA_SETS": ("fedjob_client._datasets.*",),
 }
 """By table: the modules that may declare its entries."""
@@ -41,12 +43,16 @@ HEAD: Final = '''"""Names and parameters of the built-in strategies, models and 
 Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
 """
 '''
-REGRESSIONS_HEAD: Final = '''"""The names of the built-in regressions, which a study may name as its ``model``.
+FAMILIES_HEAD: Final = '''"""The traits of each family of regressions, which a study may name as its ``model``.
 
-Made by `make generate` from the subclasses of the client's ``Family``: change those.
+Made by `make generate` from the attribute ``traits`` of each family's class: change that.
 """
 
+from collections.abc import Mapping
 from typing import Final
+
+from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod
 
 '''
 TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {ROWS}
@@ -114,12 +120,13 @@ def built_in() -> str:
         "from typing import Any, Final\n",
         "from fedjob_protocol.algorithms import Traits\n",
         "from fedjob_protocol.declaration import ModelTraits\n",
+        "from fedjob_protocol._schemas.family_table import FAMILIES\n",
         "from fedjob_protocol._tables.summary import Outcome\n",
         "from fedjob_protocol.wire import Message\n",
     }
     tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
     tables.append(f"TRAITS: Final[Mapping[str, Traits]] = {{{''.join(sorted(_traits()))}}}\n")
-    tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_traits()))}}}\n")
+    tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_entries()))}}}\n")
     tables.append(f"WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {_owners('STRATEGIES')}\n")
     tables.append(f"WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {_owners('MODELS')}\n")
     tables.append(f"WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {_workload_parts()}\n")
@@ -127,11 +134,12 @@ def built_in() -> str:
     return _formatted("".join(parts))
 
 
-def regression_names() -> str:
-    """Return the source of `_schemas.regression_names`. The schemas cannot import the table, which imports them."""
-    models = _declared("MODELS")
-    names = sorted(declaration.name for declaration, place in models if issubclass(resolve_name(place), Family))
-    return _formatted(f"{REGRESSIONS_HEAD}REGRESSION_NAMES: Final = {tuple(names)}\n")
+def family_table() -> str:
+    """Return the source of `_schemas.family_table`. The schemas cannot import the registry, which imports them."""
+    families = {name: traits for name, traits in _model_traits() if traits.is_regression}
+    families |= {declaration.name: resolve_name(place).traits for declaration, place in _declared("STUDY_FAMILIES")}
+    entries = "".join(f'"{name}": {_literal(families[name])},' for name in sorted(families))
+    return _formatted(f"{FAMILIES_HEAD}FAMILIES: Final[Mapping[str, ModelTraits]] = {{{entries}}}\n")
 
 
 def _traits() -> Iterator[str]:
@@ -143,8 +151,8 @@ def _traits() -> Iterator[str]:
         yield f'"{declaration.name}": Traits({fields}),'
 
 
-def _model_traits() -> Iterator[str]:
-    """Yield an entry of a dict for each model."""
+def _model_traits() -> Iterator[tuple[str, ModelTraits]]:
+    """Yield each model's name and traits, including the derived ones."""
     for declaration, place in _declared("MODELS"):
         kind = resolve_name(place)
         declared = getattr(kind, "traits", None) or ModelTraits(
@@ -156,16 +164,28 @@ def _model_traits() -> Iterator[str]:
             "has_example_gradients": declaration.name in LAYERS,
             "gpu_library": "numba" if kind in LINKS else "torch" if kind in NETWORKS else None,
         }
-        fields = (
-            f"{name}=Outcome.{value.name}" if isinstance(value, Outcome) else f"{name}={_literal(value)}"
-            for name, value in declared.model_copy(update=derived).model_dump(exclude_defaults=True).items()
-        )
-        yield f'"{declaration.name}": ModelTraits({", ".join(fields)}),'
+        yield declaration.name, declared.model_copy(update=derived)
+
+
+def _model_entries() -> Iterator[str]:
+    """Yield an entry of a dict for each model."""
+    for name, traits in _model_traits():
+        source = f'FAMILIES["{name}"]' if traits.is_regression else _literal(traits)
+        yield f'"{name}": {source},'
 
 
 def _literal(value: object) -> str:
-    """Return the source of a value. The formatter does not divide a long string."""
-    return " ".join(map(repr, wrap(value, 90, drop_whitespace=False))) if isinstance(value, str) else repr(value)
+    """Return the source of a value."""
+    if isinstance(value, ModelTraits):
+        fields = (f"{name}={_literal(each)}" for name, each in value.model_dump(exclude_defaults=True).items())
+        return f"ModelTraits({', '.join(fields)})"
+    if isinstance(value, tuple):
+        return f"({', '.join(map(_literal, value))}{',' if len(value) == 1 else ''})"
+    if isinstance(value, Enum):
+        return f"{type(value).__name__}.{value.name}"
+    if isinstance(value, str):  # the formatter does not divide a long string
+        return " ".join(map(ascii, wrap(value, 90, drop_whitespace=False)))
+    return repr(value)
 
 
 def _owners(table: str) -> dict[str, str]:

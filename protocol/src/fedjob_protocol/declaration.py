@@ -9,6 +9,7 @@ of regression, such as logistic or Poisson.
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import StrEnum, auto
 from typing import Annotated, Any, Final, Literal, TypeVar
 
 from pydantic import Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
@@ -51,6 +52,30 @@ def built_in(
     return declare
 
 
+class Link(StrEnum):
+    """The function that turns a family's mean, or its risk by some time, into the linear predictor."""
+
+    IDENTITY = auto()
+    LOG = auto()
+    LOGIT = auto()
+    CLOGLOG = auto()
+
+
+class StudyMethod(StrEnum):
+    """A method of studies. A family that does not declare it is refused."""
+
+    EFFECTS = auto()
+    """Standardised means or risks."""
+    VALIDATION = auto()
+    PROPENSITY = auto()
+    SITE_INTERCEPTS = auto()
+    """``strata(.site)`` without ``Surv()``."""
+    RANDOM_INTERCEPT = auto()
+    """``(1 | .site)``, which needs a mixed model for the link."""
+    POOLING = auto()
+    """A project counts the patients of all sites together, instead of judging each site."""
+
+
 class ModelTraits(Message):
     """The attribute ``traits`` of a built-in model. Programs decide by these, never by its name."""
 
@@ -62,9 +87,21 @@ class ModelTraits(Message):
     minimum: float | None = None
     """With `maximum`: the valid range of an outcome of values, including both ends."""
     maximum: float | None = None
+    is_count: bool = False
+    allows_overdispersion: bool = False
+    """Its counts have a dispersion parameter, and must be whole numbers."""
+    link: Link | None = None
+    """Every family declares it."""
     has_identity_link: bool = False
-    """The linear predictor is the mean, so the outcome of a table can be standardised."""
+    """A released name for `Link.IDENTITY`. Programs decide by `link`."""
     has_intercept: bool = True
+    has_thresholds: bool = False
+    """Its outcome has ordered levels, with a threshold between each two in place of the intercept."""
+    has_baseline_hazard: bool = False
+    """It has proportional hazards, with an unspecified baseline in place of the intercept."""
+    models_subdistribution: bool = False
+    """Its hazard is that of Fine and Gray, for which patients with a competing event stay at risk."""
+    methods: tuple[StudyMethod, ...] = ()
     has_dispersion: bool = False
     """True if the loss is half the squared error, which gives the variance. Intervals then use Student's t."""
     ratio: str | None = None
@@ -106,6 +143,21 @@ class ModelTraits(Message):
             return True
         has_range = self.minimum is not None or self.maximum is not None
         return has_range or self.outcome in (Outcome.SURVIVAL, Outcome.NONE)
+
+    @property
+    def is_linear(self) -> bool:
+        """True for least squares, in which no row's weight depends on the coefficients."""
+        return self.link is Link.IDENTITY and self.has_dispersion
+
+    @property
+    def is_logistic(self) -> bool:
+        """True for the logit link with two classes."""
+        return self.link is Link.LOGIT and self.is_binary
+
+    @property
+    def has_poisson_variance(self) -> bool:
+        """True if it assumes that the variance is the mean."""
+        return self.is_count and not self.allows_overdispersion
 
 
 def either(expected: str) -> WrapValidator:

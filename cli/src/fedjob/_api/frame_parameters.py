@@ -21,7 +21,6 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
@@ -167,7 +166,7 @@ def _needs_order(key: str, texts: Sequence[str], selections: Sequence[Selection]
 
 
 def _is_ordinal(selection: Selection) -> bool:
-    return selection.parameters.model == ORDINAL or selection.formula.outcome.is_call("ordered")
+    return selection.parameters.family.has_thresholds or selection.formula.outcome.is_call("ordered")
 
 
 def _states_order(variable: Node) -> bool:

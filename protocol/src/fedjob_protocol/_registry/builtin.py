@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
 
+from fedjob_protocol._schemas.family_table import FAMILIES
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import Traits
@@ -511,6 +512,9 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "softmax": (NoParameters, "fedjob_client._models.softmax:SoftmaxRegression"),
     "text-classifier": (TextClassifierParameters, "fedjob_workloads._finetuning.declaration:TextClassifier"),
     "trees": (TreeParameters, "fedjob_workloads._trees.declaration:Trees"),
+    "finegray": (NoParameters, "fedjob_workloads._studies.competing.fine_gray:FineGrayModel"),
+    "negbin": (NoParameters, "fedjob_workloads._studies.regression.negative_binomial:NegativeBinomialModel"),
+    "ordinal": (NoParameters, "fedjob_workloads._studies.regression.ordinal:OrdinalModel"),
     "cifar10": (NoParameters, "fedjob_client._datasets.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_client._datasets.csv_table:csv_table"),
     "digits": (NoParameters, "fedjob_client._datasets.digits:digits"),
@@ -565,6 +569,7 @@ MODELS: Final = _parameters(
     "text-classifier",
     "trees",
 )
+STUDY_FAMILIES: Final = _parameters("finegray", "negbin", "ordinal")
 DATA_SETS: Final = _parameters(
     "cifar10", "csv", "digits", "images", "mnist", "npz", "synthetic-linear", "synthetic-logistic", "table", "texts"
 )
@@ -588,47 +593,14 @@ TRAITS: Final[Mapping[str, Traits]] = {
 }
 MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     "cnn": ModelTraits(takes_images=True, gpu_library="torch"),
-    "cox": ModelTraits(
-        title="Cox regression",
-        outcome=Outcome.SURVIVAL,
-        has_intercept=False,
-        ratio="hazard ratio",
-        assumptions="It was stratified by site, with Efron's method for ties; proportional hazards were "
-        "assumed, not tested.",
-        is_regression=True,
-    ),
+    "cox": FAMILIES["cox"],
     "image-classifier": ModelTraits(title="Fine-tuned image classifier", data_set="images"),
     "language-model": ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True),
-    "linear": ModelTraits(
-        title="Linear regression",
-        outcome=Outcome.VALUES,
-        has_identity_link=True,
-        has_dispersion=True,
-        learning_rate=0.01,
-        is_regression=True,
-        has_example_gradients=True,
-        gpu_library="numba",
-    ),
-    "logistic": ModelTraits(
-        title="Logistic regression",
-        is_binary=True,
-        ratio="odds ratio",
-        predictor="log odds",
-        is_regression=True,
-        has_example_gradients=True,
-        gpu_library="numba",
-    ),
+    "linear": FAMILIES["linear"],
+    "logistic": FAMILIES["logistic"],
     "mlp": ModelTraits(has_example_gradients=True, gpu_library="torch"),
     "none": ModelTraits(outcome=Outcome.NONE),
-    "poisson": ModelTraits(
-        title="Poisson regression",
-        outcome=Outcome.VALUES,
-        minimum=0.0,
-        ratio="rate ratio",
-        predictor="log rate",
-        learning_rate=0.01,
-        is_regression=True,
-    ),
+    "poisson": FAMILIES["poisson"],
     "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True, gpu_library="numba"),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
     "trees": ModelTraits(

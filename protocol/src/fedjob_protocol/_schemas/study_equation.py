@@ -11,6 +11,7 @@ from typing import Any, Literal
 from pydantic import Field
 
 from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol.wire import Answer, Line
 
 
@@ -83,7 +84,7 @@ class Equation(Answer):
         """Return the baseline at a time, or else at all times of the study; raise `FormulaError` if there is none."""
         if time is None:
             return self.baselines
-        if self.model != "cox":
+        if not family_traits(self.model).has_baseline_hazard:
             raise FormulaError(f"time is for a Cox model, but this one is {self.model}; omit it")
         if self.no_baseline:
             raise FormulaError(f"this model gives no risks: {self.no_baseline}")

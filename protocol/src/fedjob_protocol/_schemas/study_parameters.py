@@ -20,7 +20,8 @@ from fedjob_protocol._formula.parser import parse, verified
 from fedjob_protocol._formula.terms import Formula, expand
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._formula.unsupported import refusal_of_settings
-from fedjob_protocol._schemas.regression_names import REGRESSION_NAMES
+from fedjob_protocol._schemas.families import ORDINAL, families_with, supports
+from fedjob_protocol._schemas.family_table import FAMILIES
 from fedjob_protocol._schemas.study_borrowed import borrowed_variables
 from fedjob_protocol._schemas.study_derived import Derived
 from fedjob_protocol._schemas.study_effects import check_effect
@@ -33,17 +34,10 @@ from fedjob_protocol._schemas.study_plan import (
 )
 from fedjob_protocol._schemas.study_propensity_rules import check_propensity
 from fedjob_protocol._schemas.study_selection import Selection, select
-from fedjob_protocol._schemas.study_settings import (
-    COX,
-    FINE_GRAY,
-    NEGATIVE_BINOMIAL,
-    ORDINAL,
-    StudySettings,
-    checked_formula,
-    checked_subset,
-)
+from fedjob_protocol._schemas.study_settings import StudySettings, checked_formula, checked_subset
 from fedjob_protocol._schemas.study_survival_rules import check_survival
 from fedjob_protocol._schemas.study_validation_rules import check_validated_model, check_validated_times
+from fedjob_protocol.declaration import StudyMethod
 
 STUDY: Final = "Study"
 
@@ -69,28 +63,26 @@ class StudyParameters(StudySettings):
     def check_settings(self) -> None:
         """Raise `ValueError` if the settings of a resolved model contradict each other."""
         formula = expand(self.formula)
-        models = sorted({*REGRESSION_NAMES, ORDINAL, FINE_GRAY, NEGATIVE_BINOMIAL})
         is_survival = formula.time is not None
         if self.model is not None:
-            if self.model not in models:
-                raise ValueError(f"model is {self.model}; use one of {', '.join(models)}")
-            is_cox = self.model in (COX, FINE_GRAY)
-            if is_cox != is_survival:
+            if self.model not in FAMILIES:
+                raise ValueError(f"model is {self.model}; use one of {', '.join(FAMILIES)}")
+            if self.family.has_baseline_hazard != is_survival:
                 raise ValueError(
                     "the model cox, and only that, needs Surv(time, event) before the ~; change one of them"
                 )
         if formula.has_random_intercept:
-            if is_survival or self.model not in (None, "linear", "logistic"):
-                raise ValueError(
-                    "(1 | .site) is for linear and logistic models; use .site, or with Surv() strata(.site)"
-                )
+            if is_survival or not supports(self.model, StudyMethod.RANDOM_INTERCEPT):
+                families = families_with(StudyMethod.RANDOM_INTERCEPT, "and")
+                raise ValueError(f"(1 | .site) is for {families} models; use .site, or with Surv() strata(.site)")
             if self.robust or formula.cluster is not None:
                 raise ValueError("(1 | .site) has no robust or clustered errors; remove one of them")
         if formula.has_site_intercepts and formula.has_random_intercept:
             raise ValueError("strata(.site) and (1 | .site) both give each site an intercept; remove one of them")
-        if formula.has_site_intercepts and self.model == ORDINAL:
-            raise ValueError("an ordinal model cannot have strata(.site); use .site")
-        if self.positive and (not formula.outcome.column_name or self.model == ORDINAL):
+        if formula.has_site_intercepts and not supports(self.model, StudyMethod.SITE_INTERCEPTS):
+            article = "an" if str(self.model)[0] in "aeiou" else "a"
+            raise ValueError(f"{article} {self.model} model cannot have strata(.site); use .site")
+        if self.positive and (not formula.outcome.column_name or self.family.has_thresholds):
             raise ValueError("positive needs a single column as the outcome, and no ordinal model; remove it")
         _ = self.selection().by  # checks the groups, and the levels of a derived outcome
         if self.time_grid and not is_survival:
@@ -98,7 +90,7 @@ class StudyParameters(StudySettings):
         if self.site_estimates and self.by is None:
             raise ValueError("siteEstimates needs by; name the column of the treatment")
         check_propensity(self)
-        check_survival(self, formula, is_fine_gray=self.model == FINE_GRAY)
+        check_survival(self, formula)
         check_effect(self)
         self._check_validation(formula)
 

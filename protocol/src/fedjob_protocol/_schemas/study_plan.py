@@ -17,6 +17,7 @@ from pydantic.alias_generators import to_camel
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.terms import expand
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_validation import spelt_out
 from fedjob_protocol.wire import Line, Message
 
@@ -117,7 +118,7 @@ def _kept_of_outcome(main: Node, own: Mapping[str, Any], without: Collection[str
         return _OF_OUTCOME
     first = expand(main)
     second = expand(further)
-    defines_own_event = "positive" in (*own, *without) or own.get("model") == "ordinal"
+    defines_own_event = "positive" in (*own, *without) or family_traits(str(own.get("model"))).has_thresholds
     if first.outcome.key != second.outcome.key or defines_own_event:
         return frozenset()
     return frozenset({"positive", "competing", "model"} if first.time and second.time else {"positive"})

@@ -4,12 +4,9 @@ from collections.abc import Iterator
 
 from fedjob_protocol._formula.terms import Formula, distinct, expand
 from fedjob_protocol._formula.tree import DOT, Node
-from fedjob_protocol._schemas.study_settings import (
-    FINE_GRAY,
-    NEGATIVE_BINOMIAL,
-    ORDINAL,
-    StudySettings,
-)
+from fedjob_protocol._schemas.families import families_with, supports
+from fedjob_protocol._schemas.study_settings import StudySettings
+from fedjob_protocol.declaration import StudyMethod
 
 
 def check_propensity(study: StudySettings) -> None:
@@ -63,8 +60,9 @@ def _in_roles(study: StudySettings, formula: Formula, model: Formula) -> Iterato
 
 
 def _in_methods(study: StudySettings, formula: Formula) -> Iterator[str]:
-    if study.model in (ORDINAL, NEGATIVE_BINOMIAL, FINE_GRAY):
-        yield f"the model {study.model} has no propensity weights; use linear, logistic, poisson or cox"
+    if not supports(study.model, StudyMethod.PROPENSITY):
+        families = families_with(StudyMethod.PROPENSITY, "or")
+        yield f"the model {study.model} has no propensity weights; use {families}"
     if formula.has_random_intercept:
         yield "(1 | .site) has no propensity weights; use .site or strata(.site)"
     if formula.start:

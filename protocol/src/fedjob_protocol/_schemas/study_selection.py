@@ -16,10 +16,7 @@ from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._schemas.study_plan import (
     MAX_MODELS,
 )
-from fedjob_protocol._schemas.study_settings import (
-    ORDINAL,
-    StudySettings,
-)
+from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 
@@ -81,7 +78,7 @@ class Selection:
     @property
     def has_coded_outcome(self) -> bool:
         """True if the parameters make a category of the outcome, even if it has numbers."""
-        return bool(self.parameters.positive) or self.parameters.model == ORDINAL
+        return bool(self.parameters.positive) or self.parameters.family.has_thresholds
 
     @cached_property
     def required(self) -> tuple[Node, ...]:

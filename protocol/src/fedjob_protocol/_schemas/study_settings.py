@@ -12,18 +12,16 @@ from fedjob_protocol._formula import sites
 from fedjob_protocol._formula.derived import resolved
 from fedjob_protocol._formula.terms import expand
 from fedjob_protocol._formula.tree import DOT, FormulaError, Node, column
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_derived import Derived, Expression
 from fedjob_protocol._schemas.study_plan import (
     MAX_MODELS,
     PlanEntry,
 )
 from fedjob_protocol._schemas.study_validation import Validation
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.wire import Identifier, Line, Message, Number
 
-COX: Final = "cox"
-ORDINAL: Final = "ordinal"
-FINE_GRAY: Final = "finegray"
-NEGATIVE_BINOMIAL: Final = "negbin"
 MAX_DESCRIBED: Final = 200
 MAX_TIMES: Final = 20
 MAX_LABELS: Final = 1000
@@ -99,6 +97,11 @@ class StudySettings(Message):
     def borrowed(self) -> tuple[Node, ...]:
         """In a resolved main model: the variables of further models that its Table 1 describes too."""
         return self._borrowed
+
+    @property
+    def family(self) -> ModelTraits:
+        """The traits of the stated `model`."""
+        return family_traits(self.model)
 
     @property
     def has_dot(self) -> bool:

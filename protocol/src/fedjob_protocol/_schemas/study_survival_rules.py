@@ -6,18 +6,16 @@ round 1. A *competing* event rules out the studied one. The *grid* is the step t
 
 from fedjob_protocol._formula.terms import Formula, Term
 from fedjob_protocol._formula.tree import SITE, FormulaError
-from fedjob_protocol._schemas.study_settings import (
-    StudySettings,
-)
+from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._tables.keys import value_key
 
 
-def check_survival(study: StudySettings, formula: Formula, *, is_fine_gray: bool) -> None:
+def check_survival(study: StudySettings, formula: Formula) -> None:
     """Raise `ValueError` if these settings contradict the formula or the others."""
     for name, value in (("competing", study.competing), ("times", study.times), ("periods", study.periods)):
         if value and formula.time is None:
             raise ValueError(f"{name} needs Surv(time, event) before the ~; remove it")
-    if is_fine_gray:
+    if study.family.models_subdistribution:
         _check_fine_gray(study, formula)
     if study.competing:
         _check_competing(study)

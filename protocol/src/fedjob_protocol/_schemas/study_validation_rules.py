@@ -7,7 +7,9 @@ from fedjob_protocol._formula.derived import spelled_out
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.terms import Formula
 from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._schemas.families import families_with, supports
 from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, EarlierModel, Validation
+from fedjob_protocol.declaration import StudyMethod
 
 
 def check_validated_model(validation: Validation, formula: Formula, model: str | None, others: Sequence[str]) -> None:
@@ -15,8 +17,9 @@ def check_validated_model(validation: Validation, formula: Formula, model: str |
 
     ``others`` names those of ``propensity``, ``competing`` and ``periods`` that the study has.
     """
-    if model not in (None, "linear", "logistic", "poisson", "cox"):
-        raise ValueError(f"validation is for linear, logistic, poisson and cox models, not {model}; remove it")
+    if not supports(model, StudyMethod.VALIDATION):
+        families = families_with(StudyMethod.VALIDATION, "and")
+        raise ValueError(f"validation is for {families} models, not {model}; remove it")
     if others:
         raise ValueError(f"validation does not allow for {others[0]}; remove one of them")
     if formula.cluster or formula.start:

@@ -33,6 +33,7 @@ from fedjob_protocol._tables.summary import (
     SurveyedSite,
     TableSurvey,
 )
+from fedjob_protocol.declaration import Link
 from fedjob_protocol.wire import MAX_MESSAGE
 
 
@@ -113,7 +114,7 @@ def _preparation(sites: Sequence[SurveyedSite], columns: Iterable[BySite], model
         return Preparation(design=design, features=features)
     if design.outcome is Outcome.VALUES:
         traits = model_traits(model)
-        mean, scale = spread(outcomes) if traits.has_identity_link else (0.0, 1.0)
+        mean, scale = spread(outcomes) if traits.link is Link.IDENTITY else (0.0, 1.0)
         is_fixed = traits.is_regression and not traits.has_dispersion
         return Preparation(
             design=design,

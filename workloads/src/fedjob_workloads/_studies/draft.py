@@ -31,8 +31,8 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
@@ -44,9 +44,9 @@ class StudyDrafting(WorkloadDraft):
 
     @override
     def check_request(self, request: TablesRequest) -> None:
-        if request.model == ORDINAL and not request.study:
+        if family_traits(request.model).has_thresholds and not request.study:
             remedy = f"write one such as {option('--formula')} 'grade ~ arm + age', without {option('--label')}"
-            raise UsageError(f"the model ordinal needs a formula; {remedy}")
+            raise UsageError(f"the model {request.model} needs a formula; {remedy}")
 
     @override
     def from_files(self, request: TablesRequest | ExamplesRequest) -> Draft | None:

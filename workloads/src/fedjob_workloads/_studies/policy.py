@@ -20,10 +20,11 @@ from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTe
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._registry.builtin import STUDY_FAMILIES
+from fedjob_protocol._schemas.families import COX
 from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
 from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import COX, FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
@@ -41,7 +42,7 @@ class StudyPolicy(WorkloadPolicy):
     outputs = OUTPUTS
     explanation = "tables that describe the patients, regression models and survival curves"
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON})
-    extra_models = (ORDINAL, NEGATIVE_BINOMIAL, FINE_GRAY)
+    extra_models = tuple(sorted(STUDY_FAMILIES, reverse=True))  # the order of released drafts
     strict_algorithms = (STUDY,)
 
     @override

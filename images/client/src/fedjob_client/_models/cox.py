@@ -19,7 +19,7 @@ from fedjob_client._models.family import Family
 from fedjob_client._models.model import Sums
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 
 SMALLEST_EXPONENT: Final = -600.0
 """A floor on each log risk, relative to the largest. If a coefficient grows without bound, as when one group has all
@@ -87,7 +87,10 @@ class CoxRegression(Family):
     traits = ModelTraits(
         title="Cox regression",
         outcome=Outcome.SURVIVAL,
+        link=Link.CLOGLOG,
         has_intercept=False,
+        has_baseline_hazard=True,
+        methods=(StudyMethod.EFFECTS, StudyMethod.VALIDATION, StudyMethod.PROPENSITY),
         ratio="hazard ratio",
         assumptions=(
             "It was stratified by site, with Efron's method for ties; proportional hazards were assumed, not tested."

@@ -14,7 +14,7 @@ from fedjob_client._models.family import Family
 from fedjob_client._models.model import Sums
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 
 GRAM_MAX_FEATURES: Final = 1024
 """Largest number of features for which a Gram matrix is built; it takes 8 MiB."""
@@ -29,7 +29,16 @@ class LinearRegression(Family):
     traits = ModelTraits(
         title="Linear regression",
         outcome=Outcome.VALUES,
+        link=Link.IDENTITY,
         has_identity_link=True,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.RANDOM_INTERCEPT,
+            StudyMethod.POOLING,
+        ),
         has_dispersion=True,
         learning_rate=0.01,
     )

@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob_client._models.family import Glm
 from fedjob_client._models.model import Sums
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 
 KERNEL_WORK: Final = 500_000_000
 """Features times examples times epochs from which the fused kernel pays for importing Numba (about half a second)."""
@@ -22,7 +22,21 @@ KERNEL_WORK: Final = 500_000_000
 class LogisticRegression(Glm):
     """Logistic regression for two classes in float32, with cross-entropy as its loss."""
 
-    traits = ModelTraits(title="Logistic regression", is_binary=True, ratio="odds ratio", predictor="log odds")
+    traits = ModelTraits(
+        title="Logistic regression",
+        is_binary=True,
+        link=Link.LOGIT,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.RANDOM_INTERCEPT,
+            StudyMethod.POOLING,
+        ),
+        ratio="odds ratio",
+        predictor="log odds",
+    )
     dtype = np.dtype(np.float32)
     is_classifier = True
 

@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob_client._models.family import Glm
 from fedjob_client.trainer import Array
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_protocol.declaration import ModelTraits, built_in
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 
 LARGEST_PREDICTOR: Final = 45.0
 """A cap on the linear predictor, so that the sums do not overflow when a step of Newton's method goes too far. The
@@ -30,6 +30,15 @@ class PoissonRegression(Glm):
         title="Poisson regression",
         outcome=Outcome.VALUES,
         minimum=0,
+        is_count=True,
+        link=Link.LOG,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.POOLING,
+        ),
         ratio="rate ratio",
         predictor="log rate",
         learning_rate=0.01,

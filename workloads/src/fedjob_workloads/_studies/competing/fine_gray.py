@@ -18,6 +18,7 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
+from fedjob_protocol.declaration import Link, ModelTraits, built_in
 from fedjob_workloads._studies.competing.subdistribution import BreslowTimeline, SubdistributionSets
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import STRATIFY
@@ -38,9 +39,18 @@ from fedjob_workloads._studies.survival.times import exact_times, is_stratified_
 _SENSITIVITY: Final = "sensitivity"
 
 
+@built_in("finegray")
 class FineGrayModel(CoxModel):
     """Proportional subdistribution hazards, with Breslow's method for ties."""
 
+    traits = ModelTraits(
+        title="Fine\N{EN DASH}Gray regression",
+        link=Link.CLOGLOG,
+        has_intercept=False,
+        has_baseline_hazard=True,
+        models_subdistribution=True,
+        ratio="subdistribution hazard ratio",
+    )
     has_comparable_deviances: ClassVar[bool] = False  # its weighted likelihood is only an estimating equation
 
     @override

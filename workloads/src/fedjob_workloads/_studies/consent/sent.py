@@ -10,7 +10,6 @@ from typing import Final
 
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
-from fedjob_protocol._schemas.study_settings import FINE_GRAY, NEGATIVE_BINOMIAL
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_workloads._studies.consent.facts import StudyAtSite
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, sum_kind
@@ -122,14 +121,14 @@ def fit(_: StudyAtSite) -> Iterator[str]:
 def robust_errors(facts: StudyAtSite) -> Iterator[str]:
     """Word the sandwich."""
     study = facts.settings
-    if study.robust or facts.selection.formula.cluster or study.propensity or study.model == FINE_GRAY:
+    if study.robust or facts.selection.formula.cluster or study.propensity or study.family.models_subdistribution:
         yield "for robust errors: a further sum for each pair, but no cluster's name"
 
 
 @sum_kind(Need.NOTHING, Listed.FITTED)
 def pearson(facts: StudyAtSite) -> Iterator[str]:
     """Word the test of a Poisson model's variance."""
-    if facts.settings.model == "poisson" and not robust_errors.lines(facts):
+    if facts.settings.family.has_poisson_variance and not robust_errors.lines(facts):
         yield "for overdispersion: Pearson's statistic over all rows, rounded to a whole number"
 
 
@@ -182,7 +181,7 @@ def site_estimate(facts: StudyAtSite) -> Iterator[str]:
 @sum_kind(Need.NOTHING, Listed.BY_SITE)
 def dispersion(facts: StudyAtSite) -> Iterator[str]:
     """Word the search for a negative binomial's shape."""
-    if facts.settings.model == NEGATIVE_BINOMIAL:
+    if facts.settings.family.allows_overdispersion:
         yield "for the dispersion of counts: sums over all rows, but no single count"
 
 
@@ -266,7 +265,7 @@ def exits(facts: StudyAtSite) -> Iterator[str]:
 @sum_kind(Need.TIMES, Listed.BY_SITE)
 def fine_gray(facts: StudyAtSite) -> Iterator[str]:
     """Word the sums by which its errors allow for the curve of censoring."""
-    if facts.settings.model == FINE_GRAY:
+    if facts.settings.family.models_subdistribution:
         yield "for the model of Fine and Gray: by time, sums of the columns of those with the competing event"
 
 

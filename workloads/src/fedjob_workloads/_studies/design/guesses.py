@@ -16,7 +16,7 @@ from fedjob_workloads._studies.design.outcome import Outcome, PlanOutcome, has_s
 
 def check_guessed_model(selection: Selection, outcome: Outcome, codes: Collection[str]) -> None:
     """Raise `FormulaError` for a guessed linear model of counts, whose offset is a logarithm."""
-    is_guessed_linear = selection.parameters.model is None and outcome.model == "linear"
+    is_guessed_linear = selection.parameters.model is None and outcome.family.is_linear
     offsets = [offset for offset in selection.formula.offsets if _has_logarithm(offset)]
     if is_guessed_linear and offsets and _may_be_count(outcome, codes):
         problem = f"the offset {offsets[0].text} suggests a rate, but without a named model, {outcome.variable.text}"
@@ -54,7 +54,7 @@ def _doubt_of_model(selection: Selection, outcome: Outcome, codes: Collection[st
 
 def _may_be_count(outcome: Outcome, codes: Collection[str]) -> bool:
     is_whole = "negative" not in codes and "fraction" not in codes
-    return outcome.model == "linear" and outcome.variable.kind == "Column" and is_whole
+    return outcome.family.is_linear and outcome.variable.kind == "Column" and is_whole
 
 
 def _has_other_events(outcome: Outcome, positive: Collection[bool | float | str]) -> bool:

@@ -23,12 +23,13 @@ from fedjob_protocol._formula.derived import visible_columns
 from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical, source_column
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._schemas.families import COX, family_traits
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL, StudySettings
+from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.design.model_frame import Frame
 
 OUTCOME_CODES: Final = ("0", "1", "2", "other", "negative", "fraction")
@@ -66,9 +67,9 @@ class Outcome:
     """The levels that count as 1, while the others count as 0."""
 
     @property
-    def family(self) -> str:
-        """The built-in model with the same link and the same range of outcomes."""
-        return family_name(self.model)
+    def family(self) -> ModelTraits:
+        """The traits of the model."""
+        return family_traits(self.model)
 
     def values(self, frame: Frame) -> Floats:
         """Return each row's outcome: its number, 1 or 0 for an event, or in an ordinal model its level's position."""
@@ -81,13 +82,6 @@ class Outcome:
             return np.asarray(by_level.astype(float)[level_of_row])
 
         return frame.once(self, by_row)  # cached for later rounds
-
-
-def family_name(model: str | None) -> str:
-    """Return the name under which the registry has a model's link and range."""
-    if model == NEGATIVE_BINOMIAL:
-        return "poisson"
-    return model or ""
 
 
 def outcome_codes(frame: Frame) -> Floats:
@@ -111,8 +105,7 @@ def pooled_code_sums(frame: Frame) -> tuple[Floats, Floats]:
     flags = outcome_codes(frame)
     is_number = values.kind == "Number"
     flags[:3] = (is_number, 0, 0)
-    traits = model_traits(family_name(frame.selection.parameters.model))
-    if traits.minimum != 0:  # only counts must be whole and not negative
+    if frame.selection.parameters.family.minimum != 0:  # only counts must be whole and not negative
         flags[OUTCOME_CODES.index("negative") :] = 0
     y = values.data if is_number else np.zeros(0)
     return flags, np.array([y.sum(), y @ y])
@@ -156,19 +149,20 @@ def outcome_of(
     """Choose model and events as R does, or raise `FormulaError` where R would silently join or order values."""
     variable = selection.formula.outcome
     model = COX if selection.formula.time else selection.parameters.model
-    if model == ORDINAL:
-        return _ordinal(variable, levels, ordered)
+    family = family_traits(model)
+    if model and family.has_thresholds:
+        return _ordinal(variable, model, levels, ordered)
     own = values_of(levels, codes)
     has_chosen_values = len(own) > 1 and selects_by_outcome(selection)
     values = own if has_chosen_values else own | plan.values
-    if model == NEGATIVE_BINOMIAL and (levels is not None or "fraction" in codes or values == {NO, YES}):
-        problem = f"the model negbin needs counts, but the outcome {variable.text} has fractions or categories"
+    if family.allows_overdispersion and (levels is not None or "fraction" in codes or values == {NO, YES}):
+        problem = f"the model {model} needs counts, but the outcome {variable.text} has fractions or categories"
         raise FormulaError(f"{problem}; use the model poisson, and set robust")
-    if levels is None and model == COX and own in ({"1"}, {"2"}, {"1", "2"}):
+    if levels is None and family.has_baseline_hazard and own in ({"1"}, {"2"}, {"1", "2"}):
         levels = tuple(sorted(own))
     if levels is not None:
         return Outcome(variable, model or "logistic", levels, _events(selection, levels, values, plan))
-    may_be_counts = model in (None, NEGATIVE_BINOMIAL) and values != own and not plan.is_logistic
+    may_be_counts = (model is None or family.allows_overdispersion) and values != own and not plan.is_logistic
     if own == {NO, YES} and not may_be_counts:
         return Outcome(variable, model or "logistic", levels=(NO, YES), events=(YES,))
     if len(own) == 1 and "other" not in own:
@@ -184,9 +178,9 @@ def outcome_of(
 def _check_numeric(variable: Node, model: str | None, values: frozenset[str], *, is_negative: bool) -> None:
     """Refuse an outcome whose numbers cannot be taken as measurements or counts."""
     name = f"the outcome {variable.text}"
-    traits = model_traits(family_name(model))
+    traits = family_traits(model)
     has_only_codes = values <= _SMALL_CODES
-    needs_events = model == COX or traits.is_binary
+    needs_events = traits.has_baseline_hazard or traits.is_binary
     is_ambiguous = model is None and has_only_codes
     if needs_events or is_ambiguous:
         numbers = f"the codes {', '.join(sorted(values))}" if has_only_codes else "other numbers than 0 and 1"
@@ -253,7 +247,7 @@ def _events(selection: Selection, levels: Levels, values: frozenset[str], plan: 
     return events
 
 
-def _ordinal(variable: Node, levels: Levels | None, ordered: Collection[str]) -> Outcome:
+def _ordinal(variable: Node, model: str, levels: Levels | None, ordered: Collection[str]) -> Outcome:
     """Return an outcome with ordered levels. Words need a stated order, in the formula or as an ``ordered`` column."""
     has_no_stated_order = _has_no_stated_order(variable) and source_column(variable) not in ordered
     is_numeric = all(map(is_number, levels or ()))
@@ -265,7 +259,7 @@ def _ordinal(variable: Node, levels: Levels | None, ordered: Collection[str]) ->
         raise FormulaError(f"the outcome {variable.text} has only {len(levels)} values; use the model logistic")
     if has_no_stated_order and not variable.is_call("relevel"):
         levels = in_order(levels)  # by value, since data.parameters.reference may have moved one to the front
-    return Outcome(variable, ORDINAL, levels)
+    return Outcome(variable, model, levels)
 
 
 def _has_no_stated_order(variable: Node) -> bool:

@@ -19,8 +19,8 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._formula.functions import is_form_of
+from fedjob_protocol._schemas.families import ORDINAL
 from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
-from fedjob_protocol._schemas.study_settings import ORDINAL
 
 ROUNDS: Final = 1000
 """A study ends when it has its results, so this limit only has to be enough for any."""

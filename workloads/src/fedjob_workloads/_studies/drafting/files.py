@@ -21,10 +21,10 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import column as column_node
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey
@@ -108,11 +108,11 @@ def _declare_columns(spec: dict[str, Any], survey: TableSurvey, *, is_plan: bool
 
 
 def _model_note(study: StudyParameters, census: StudyResult) -> str:
-    if study.model or census.model == COX:
+    if study.model or family_traits(census.model).has_baseline_hazard:
         return f"the model is {study.model or census.model}"
     if census.events:
         reason = "is an event"
-    elif census.model == ORDINAL:
+    elif family_traits(census.model).has_thresholds:
         reason = "has an order"
     else:
         reason = "has numbers"
@@ -125,7 +125,7 @@ def _outcome_notes(study: StudyParameters, census: StudyResult, survey: TableSur
     names = _outcome_level_names(census, survey)
     events = [names.get(key, key) for key in census.events]
     others = [names.get(key, key) for key in census.other_levels]
-    if census.model == ORDINAL:
+    if family_traits(census.model).has_thresholds:
         return [f"the order of {outcome} is {shortened(others, 12, ' < ')}"]
     if not events:
         return []

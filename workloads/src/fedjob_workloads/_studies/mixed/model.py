@@ -15,6 +15,7 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import FormulaError
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.mixed.linear import RestrictedFit
 from fedjob_workloads._studies.mixed.logistic import MarginalFit, MarginalLikelihood
@@ -42,6 +43,10 @@ class _MixedModel(Model):
         if view.is_done(DESIGN):
             tasks[SCATTER] = Scatter(view)
         return tasks
+
+    @override
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        return GlmModel(self.view).at_one_site(design, frame, is_robust=is_robust)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:

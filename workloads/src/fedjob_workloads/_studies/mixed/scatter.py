@@ -50,7 +50,7 @@ def mean_and_scatter(blocks: Iterable[Floats]) -> tuple[Floats, Floats]:
 
 def response(frame: Frame, design: Design, outcome: Outcome) -> Floats:
     """Return the outcome; for a linear model, less its offset."""
-    return outcome.values(frame) - (design.offset(frame) if outcome.model == "linear" else 0.0)
+    return outcome.values(frame) - (design.offset(frame) if outcome.family.is_linear else 0.0)
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,6 @@ from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metric
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._statistics.comparison import may_compare
 from fedjob_protocol._survey.warnings import DEPENDENT_ROWS
 from fedjob_protocol._tables.keys import name_key
@@ -159,7 +158,7 @@ def _fitted_model(words: Wording, flow: RowFlow) -> FittedModel:
         fields.remove("null_deviance")
     if flow.analysed is None:  # the deviance is the residual variance times the degrees of freedom
         fields -= {"deviance", "null_deviance", "clusters"}
-    if words.model_name == FINE_GRAY:  # it has no likelihood
+    if words.family.models_subdistribution:  # it has no likelihood
         fields -= {"deviance", "null_deviance"}
     figures = result.regression.model_dump(include=fields, by_alias=False) if result.regression else {}
     return FittedModel(

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 
 from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
 from fedjob_protocol._schemas.study_result import Part
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
@@ -30,7 +29,7 @@ def caveats(words: Wording, report: Report) -> Iterator[str]:
         yield "Without an intercept, a level that has no reference shows its own baseline, not a comparison."
     if any(term.is_spline for term in report.coefficients):
         yield "The coefficients of a spline have no meaning one by one."
-    if words.result.model == ORDINAL:
+    if words.family.has_thresholds:
         yield f"A ratio above 1 means higher values of {words.outcome_title}."
 
 

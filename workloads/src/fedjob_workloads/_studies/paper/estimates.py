@@ -6,20 +6,27 @@ A term consists of *parts*: one for a main effect, several for an interaction.
 """
 
 import math
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
 from fedjob_operator._report.suppression import is_small
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_result import Coefficient as StoredCoefficient
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
-from fedjob_protocol._schemas.study_settings import COX
+from fedjob_protocol.declaration import Link
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 
 _HIDDEN_EFFECT: Final = Effect(reason=HIDDEN)
 _BISECTIONS: Final = 60
+_RISKS: Final[Mapping[Link | None, Callable[[float], float]]] = {
+    Link.IDENTITY: float,
+    Link.LOG: math.exp,
+    Link.LOGIT: lambda log_odds: math.exp(log_odds) / (1 + math.exp(log_odds)),
+}
+"""The inverse links, without NumPy, which the operator lacks."""
 
 
 def coefficient(parts: Sequence[Part], effect: Effect, names: Names) -> Coefficient:
@@ -98,9 +105,12 @@ def _has_small_cell(
         return True
     is_number = next(iter(effects)).level is None
     is_continuous = is_number and len(sizes) != 2
-    has_binary_outcome = bool(result.events) and result.model != COX
+    family = family_traits(result.model)
+    has_binary_outcome = bool(result.events) and not family.has_baseline_hazard
     if not has_binary_outcome or is_continuous:
         return False
+    if family.link not in _RISKS:  # its cells cannot be checked
+        return True
 
     shifts = {}  # by level: how far its linear predictor lies above that of the reference
     for part, effect in effects.items():
@@ -114,36 +124,31 @@ def _has_small_cell(
         variances = [(effect.standard_error or 0) ** 2 for effect in effects.values()]
         return any(variance * min_count > 1 for variance in variances)
 
-    by_level = zip(_events_by_level(result.model, shifts, sizes, events), sizes.values(), strict=True)
+    by_level = zip(_events_by_level(family.link, shifts, sizes, events), sizes.values(), strict=True)
     smaller_cells = [min(with_event, rows - with_event) for with_event, rows in by_level]
     return any(is_small(round(cell), min_count) for cell in smaller_cells)
 
 
-def _events_by_level(model: str, shifts: Mapping[str, float], sizes: Mapping[str, int], events: int) -> list[float]:
+def _events_by_level(
+    link: Link | None, shifts: Mapping[str, float], sizes: Mapping[str, int], events: int
+) -> list[float]:
     """Return the events at each level, given the coefficient of each level against the reference.
 
     Only the intercept is unknown. The expected events grow with it, so bisection finds the one that gives their total.
     For example, two levels of 50 rows, 12 events and an odds ratio of 6 can only mean 2 and 10 events.
     """
+    risk = _RISKS[link]
     low = -50.0
     high = 50.0
     expected: list[float] = []
     for _ in range(_BISECTIONS):
         intercept = (low + high) / 2
-        expected = [rows * _risk(model, intercept + shifts.get(level, 0)) for level, rows in sizes.items()]
+        expected = [rows * risk(min(intercept + shifts.get(level, 0), 100)) for level, rows in sizes.items()]
         if sum(expected) < events:
             low = intercept
         else:
             high = intercept
     return expected
-
-
-def _risk(model: str, predictor: float) -> float:
-    """Apply the inverse of a model's link function."""
-    if model == "linear":
-        return predictor
-    power = math.exp(min(predictor, 100))
-    return power if model == "poisson" else power / (1 + power)
 
 
 def site_effects(stored: Heterogeneity, names: Names, hidden: Collection[str]) -> SiteEffects:

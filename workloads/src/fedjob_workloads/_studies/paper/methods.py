@@ -15,8 +15,6 @@ from fedjob_operator._report.methods.phrases import counted
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
@@ -170,9 +168,9 @@ def _fit(words: Wording, reworded: Mapping[Subject, str]) -> Iterator[str]:
 
 def _estimator(words: Wording) -> str:
     if words.is_survival:
-        ties = "Breslow" if words.model_name == FINE_GRAY else "Efron"
+        ties = "Breslow" if words.family.models_subdistribution else "Efron"
         return f"maximum partial likelihood, with {ties}'s method for ties"
-    is_linear = model_traits(words.result.model).has_dispersion
+    is_linear = words.family.has_dispersion
     if not words.formula.has_random_intercept:
         return "least squares" if is_linear else "maximum likelihood"
     method = "restricted maximum likelihood" if is_linear else "maximum likelihood with adaptive quadrature"

@@ -8,7 +8,6 @@ from typing import Final
 
 from fedjob_operator._report.methods.phrases import counted
 from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.assembly import Analysis
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.methods import model_sentences
@@ -66,7 +65,7 @@ def _dropped(base: Analysis, model: Analysis) -> Iterator[str]:
     for attribute, phrase in _RESULTS.items():
         if stored_records(base.paper, attribute) and not stored_records(model.paper, attribute):
             yield phrase
-    if base.words.settings.model == FINE_GRAY and model.words.settings.model != FINE_GRAY:
+    if base.words.family.models_subdistribution and not model.words.family.models_subdistribution:
         yield "the Fine\N{EN DASH}Gray model"
     if base.paper.survival and not model.paper.survival:
         yield "Kaplan\N{EN DASH}Meier curves"

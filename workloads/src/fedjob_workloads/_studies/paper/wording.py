@@ -8,36 +8,22 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import Final
 
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.terms import Formula, label
 from fedjob_protocol._formula.tree import SITE, Node
-from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import FINE_GRAY, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.paper.names import Names
 
-
-class _ModelWords(NamedTuple):
-    title: str
-    ratio: str | None
-    predictor: str = ""
-
-
-_MODELS: Final = {
-    "": _ModelWords("Regression", None),  # it failed before its kind was known
-    ORDINAL: _ModelWords("Proportional-odds regression", "common odds ratio"),
-    FINE_GRAY: _ModelWords("Fine\N{EN DASH}Gray regression", "subdistribution hazard ratio"),
-    NEGATIVE_BINOMIAL: _ModelWords("Negative binomial regression", "rate ratio", "log rate"),
-}
-"""The models that only studies have. The registry names the others."""
 _DIVIDED_DAYS: Final = {r"365(\.2\d*)?": "years", r"30\.4\d*": "months"}
 """The unit of a time by its divisor, as in ``days / 365.25``."""
 
@@ -99,17 +85,17 @@ class Wording:
     @property
     def model_name(self) -> str:
         """The model as a manifest names it. The result counts that of Fine and Gray as a Cox model."""
-        return FINE_GRAY if self.settings.model == FINE_GRAY else self.result.model
+        return str(self.settings.model) if self.settings.family.models_subdistribution else self.result.model
+
+    @property
+    def family(self) -> ModelTraits:
+        """The traits of the model."""
+        return family_traits(self.model_name)
 
     @property
     def model(self) -> str:
         """The kind of regression."""
-        return self._model_words.title
-
-    @property
-    def _model_words(self) -> _ModelWords:
-        traits = model_traits(self.result.model)
-        return _MODELS.get(self.model_name) or _ModelWords(traits.title, traits.ratio, traits.predictor)
+        return self.family.title
 
     @property
     def outcome(self) -> str:
@@ -178,20 +164,19 @@ class Wording:
     @property
     def ratio(self) -> str | None:
         """The meaning of the exponential of a coefficient, such as "odds ratio", if it has one."""
-        if self.settings.competing and self.model_name != FINE_GRAY:
+        if self.settings.competing and not self.family.models_subdistribution:
             return "cause-specific hazard ratio"
-        return "risk ratio" if self._estimates_risks else self._model_words.ratio
+        return "risk ratio" if self._estimates_risks else self.family.ratio
 
     @property
     def predictor(self) -> str:
         """The scale of the intercept, such as "log odds"; empty if it is that of the outcome."""
-        return "log risk" if self._estimates_risks else self._model_words.predictor
+        return "log risk" if self._estimates_risks else self.family.predictor
 
     @property
     def _estimates_risks(self) -> bool:
         """True for a Poisson regression of a yes-or-no outcome without an offset for the time at risk."""
-        has_rates = model_traits(self.result.model).ratio == "rate ratio"
-        return has_rates and bool(self.result.events) and not self.formula.offsets
+        return self.family.has_poisson_variance and bool(self.result.events) and not self.formula.offsets
 
     def name_of(self, node: Node) -> str:
         """Return the name of a variable of the formula."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.design.outcome import PlanOutcome, family_name, selects_by_outcome
+from fedjob_workloads._studies.design.outcome import PlanOutcome, selects_by_outcome
 from fedjob_workloads._studies.rounds.view import View
 
 
@@ -51,4 +51,4 @@ def _is_taken_for_events(view: View) -> bool:
 
 def _has_counts(view: View) -> bool:
     """Return whether a model is one of counts. A project does not tell whether other outcomes have whole numbers."""
-    return family_name(view.parameters.model) == "poisson" and view.codes != {NO, YES} and not view.clearance
+    return view.parameters.family.is_count and view.codes != {NO, YES} and not view.clearance

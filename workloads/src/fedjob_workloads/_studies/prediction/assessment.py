@@ -19,7 +19,6 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, has_repeats
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import DisclosureError
@@ -27,9 +26,9 @@ from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.prediction import concordance, limits, recalibration
-from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
 from fedjob_workloads._studies.prediction.risk_model import Observed, RiskModel, observed
 from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
+from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
 
@@ -46,8 +45,6 @@ OBSTACLES: Final = {
     "few": "some site has too few patients with or without the event by that time; state another one",
     "repeats": "some patients have several rows, for which its errors do not allow; keep one with a subset",
 }
-_LARGEST_PREDICTOR: Final = {"linear": 1e12, "poisson": 25.0}
-_LARGEST_LOGARITHM: Final = 100.0
 _MOST_REFUSALS: Final = 6
 
 
@@ -121,10 +118,10 @@ class Assessment:
         if DONE not in self.memory("sums"):
             return {"sums": Summation(self._channels, self._sums)}
         tasks: dict[str, Task] = {name: _Recalibration(self, fit) for name, fit in self.fits.items()}
-        if self.has_curve and self.view.outcome.model == COX and (slope := self.estimates("slope")):
+        if self.has_curve and self.view.outcome.family.has_baseline_hazard and (slope := self.estimates("slope")):
             tasks["level"] = _Recalibration(self, self.fits["intercept"], tilt=float(slope.values[-1]))
         has_several_sites = len(self.models) > 1 and self.view.site_count > 1
-        if self.has_groups and has_several_sites and self.view.outcome.model == "logistic" and "slope" in tasks:
+        if self.has_groups and has_several_sites and self.view.outcome.family.is_binary and "slope" in tasks:
             channels = {
                 "counts": sent.risk_groups.sum(
                     (2, concordance.BINS), about="the rows with and without the event, by rounded risk"
@@ -153,11 +150,11 @@ class Assessment:
         least = limits.least_patients(frame)
         sizes = [count_patients(cell, frame.patients) for cell in limits.outcome_cells(outcome, seen)]
         flags = {
-            "extreme": not np.abs(predictors).max() <= _LARGEST_PREDICTOR.get(outcome.model, _LARGEST_LOGARITHM),
-            STEEP: limits.is_concentrated(frame, outcome.model, predictors),
-            "rare": limits.has_rare_combination(frame, outcome.model, self.models[frame.client]),
+            "extreme": not np.abs(predictors).max() <= link_of(outcome.model).largest_predictor,
+            STEEP: limits.is_concentrated(frame, outcome, predictors),
+            "rare": limits.has_rare_combination(frame, outcome, self.models[frame.client]),
             "short": not seen.reaches_horizon,
-            "few": outcome.model == COX and any(0 < size < least for size in sizes),
+            "few": outcome.family.has_baseline_hazard and any(0 < size < least for size in sizes),
             "repeats": has_repeats(frame.patients),
             # A site's own figures are published, so the default limit holds even if its policy has a lower one.
             "small": min(sizes) < max(least, MIN_CELL),
@@ -186,7 +183,7 @@ class Assessment:
     def _sums(self, frame: Frame) -> Memory:
         outcome = self.view.outcome
         predictors, seen = self.scored(frame)
-        predictions = INVERSE_LINKS[outcome.model](predictors)
+        predictions = link_of(outcome.model).inverse(predictors)
         y = seen.y
         weights = seen.weights
         ones = np.ones(len(y))
@@ -268,7 +265,7 @@ class _Recalibration(Task):
         scored = recalibration.scored_frame(frame, given + self.tilt * (given - mean), seen)
         likelihood = self.fit.likelihood
         predictors = likelihood.design.predictors(scored, memory.get("at", likelihood.start()))
-        is_steep = limits.is_concentrated(frame, self.assessment.view.outcome.model, predictors)
+        is_steep = limits.is_concentrated(frame, self.assessment.view.outcome, predictors)
         if STEEP in self.ask(memory):
             return {STEEP: float(is_steep)}
         if is_steep:

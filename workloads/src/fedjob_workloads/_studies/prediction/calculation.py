@@ -14,13 +14,13 @@ from fedjob_protocol._formula.functions import knots
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import SITE, Node, column
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_equation import Baseline, Equation, EquationVariable
-from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.prediction.links import INVERSE_LINKS, logistic
+from fedjob_workloads._studies.regression.links import link_of, risk_by_time
 
 _UNCENTRED: Final = (
     "linear_predictor is not centred: its reference has 0 in every term, so each factor is at its reference level; "
@@ -86,10 +86,11 @@ class _NewRows:
     def responses(self, predictors: Floats, baselines: Sequence[Baseline]) -> dict[str, Any]:
         """Return the means, risks or probabilities, by the names of their columns."""
         model = self._equation.model
-        if model == ORDINAL:
+        family = family_traits(model)
+        if family.has_thresholds:
             return self._classes(predictors)
-        if model != COX:
-            return {"prediction": INVERSE_LINKS[model](predictors)} if model in INVERSE_LINKS else {}
+        if not family.has_baseline_hazard:
+            return {"prediction": link_of(model).inverse(predictors)}
         if len(baselines) == 1:
             (only,) = baselines
             return {"prediction": self._risks(predictors, only), "time": np.full(len(predictors), only.time)}
@@ -158,11 +159,11 @@ class _NewRows:
             strata = strata * len(equation.variables[variable].levels) + self._variables[variable][0]
         hazards = np.array(baseline.hazards, dtype=float)[strata.astype(int)]
         self.exclude(np.isnan(hazards), "the model has seen no event in its stratum")
-        return INVERSE_LINKS[COX](predictors - equation.centre + np.log(hazards))
+        return risk_by_time(predictors - equation.centre + np.log(hazards))
 
     def _classes(self, predictors: Floats) -> dict[str, Any]:
         classes = self._equation.classes
-        at_most = logistic(np.array(self._equation.thresholds)[:, None] - predictors)
+        at_most = link_of(self._equation.model).inverse(np.array(self._equation.thresholds)[:, None] - predictors)
         probabilities = np.diff(at_most, axis=0, prepend=0, append=1)
         by_class = {f"p({name})": values for name, values in zip(classes, probabilities, strict=True)}
         return {"prediction": np.array(classes)[probabilities.argmax(axis=0)], **by_class}

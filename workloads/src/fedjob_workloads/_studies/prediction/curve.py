@@ -11,10 +11,9 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import RecalibratedRisk
 from fedjob_workloads._studies.prediction.assessment import Assessment
-from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
+from fedjob_workloads._studies.regression.links import link_of
 
 _POINTS: Final = 21
 _DEVIATIONS: Final = 2
@@ -26,10 +25,10 @@ def calibration_curve(assessment: Assessment) -> tuple[RecalibratedRisk, ...]:
     slope = assessment.estimates("slope")
     if slope is None:
         return ()
-    model = assessment.view.outcome.model
+    outcome = assessment.view.outcome
     mean, deviation = assessment.spread
     predictors = _grid(mean, deviation)
-    if model == COX:  # two separate fits have no common covariance, so there is no band
+    if outcome.family.has_baseline_hazard:  # two separate fits have no common covariance, so there is no band
         level = assessment.memory("level").get("estimate")
         if level is None:
             return ()
@@ -41,7 +40,7 @@ def calibration_curve(assessment: Assessment) -> tuple[RecalibratedRisk, ...]:
         margins = critical_value(degrees=None) * np.sqrt(variances)
         lines = [predictors, fitted, fitted - margins, fitted + margins]
     with np.errstate(over="ignore"):
-        points = INVERSE_LINKS[model](np.column_stack(lines))
+        points = link_of(outcome.model).inverse(np.column_stack(lines))
     if not np.isfinite(points).all():
         return ()
     names = RecalibratedRisk.model_fields

@@ -14,7 +14,6 @@ from fedjob_protocol._formula.derived import spelled_out
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import SITE, Node, column
 from fedjob_protocol._schemas.study_equation import Baseline, Equation, EquationInput, EquationVariable, Summand
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.strategies._diagnostics import SEPARATED
@@ -49,7 +48,7 @@ def equation_of(view: View, estimates: Estimates, fit: Memory) -> Equation:
         summands.append(Summand(factors=tuple(factors), coefficient=estimates.effect(number).estimate))
     offsets = tuple(map(position, view.formula.offsets))
     stratum_positions = tuple(position(node, view.levels(node)) for node in strata)
-    is_ordinal = model == ORDINAL
+    is_ordinal = view.outcome.family.has_thresholds
     return Equation(
         model=model,
         outcome=view.formula.outcome.key,

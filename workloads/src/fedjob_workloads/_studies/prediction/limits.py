@@ -13,12 +13,11 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.concordance import ranks
-from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
 from fedjob_workloads._studies.prediction.risk_model import Observed, RiskModel
+from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.survival.times import combinations
 
 MAX_RANGE: Final = 25.0
@@ -36,14 +35,14 @@ def least_patients(frame: Frame) -> int:
     return max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
 
 
-def has_rare_combination(frame: Frame, model: str, risk_model: RiskModel) -> bool:
+def has_rare_combination(frame: Frame, outcome: Outcome, risk_model: RiskModel) -> bool:
     """Return whether the predictions follow from factors alone, of which few patients have some combination.
 
     Everyone then knows the prediction of each combination, and can solve the Brier score for its events.
     """
     least = least_patients(frame)
     clearance = frame.consent.clearance
-    if least == 1 or model == "linear" or (clearance and clearance.is_exception):
+    if least == 1 or outcome.family.is_linear or (clearance and clearance.is_exception):
         return False
 
     def compute() -> bool:
@@ -59,19 +58,22 @@ def has_rare_combination(frame: Frame, model: str, risk_model: RiskModel) -> boo
     return frame.once(("rare combination", risk_model.design, risk_model.coefficients), compute)
 
 
-def is_concentrated(frame: Frame, model: str, predictors: Floats) -> bool:
+def is_concentrated(frame: Frame, outcome: Outcome, predictors: Floats) -> bool:
     """Return whether some predictors put the weight of a sum on too few patients."""
     least = least_patients(frame)
-    if least == 1 or model == "linear":  # whose sums follow from those of the study's own fit
+    family = outcome.family
+    if least == 1 or family.is_linear:  # whose sums follow from those of the study's own fit
         return False
     if np.ptp(predictors) > MAX_RANGE:
         return True
     weightings = []
-    if model != "logistic":
+    if not family.is_logistic:
         weightings.append(np.exp(predictors - predictors.max()))
-    if model in ("logistic", COX):
-        risks = INVERSE_LINKS[model](predictors)
+    if family.is_binary or family.has_baseline_hazard:
+        risks = link_of(outcome.model).inverse(predictors)
         weightings += [risks, 1 - risks, risks * (1 - risks)]
+    elif not family.is_count:  # its weights may fall with the predictor, as those of a gamma model do
+        weightings.append(np.exp(predictors.min() - predictors))
     return any(_effective_size(weights, frame.patients) < least for weights in weightings)
 
 
@@ -89,7 +91,7 @@ def outcome_cells(outcome: Outcome, seen: Observed) -> tuple[Any, Any]:
     all_rows = np.ones(len(seen.y), dtype=bool)
     if outcome.events:
         return seen.y > 0, (seen.y == 0) & (seen.weights > 0)
-    return all_rows if outcome.model == "linear" else seen.y > 0, all_rows
+    return all_rows if outcome.family.is_linear else seen.y > 0, all_rows
 
 
 def blocks(frame: Frame, predictors: Floats, cells: tuple[Any, Any]) -> Any:

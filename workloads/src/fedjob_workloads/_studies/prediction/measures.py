@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._schemas.study_validation import Measure, MeasureName, Performance
 from fedjob_workloads._studies.prediction.assessment import STEEP, Assessment, risk_group
 from fedjob_workloads._studies.prediction.concordance import binned_pair_sums, concordance
@@ -44,7 +43,7 @@ def _discrimination(assessment: Assessment) -> Iterator[Measure]:
     outcome = assessment.view.outcome
     at_horizon, over_time = assessment.memory("sums")["pairs"]
     is_one_site = len(assessment.models) == 1 or assessment.view.site_count == 1
-    if outcome.model == COX:
+    if outcome.family.has_baseline_hazard:
         yield _concordance("concordance" if is_one_site else "concordanceWithinSites", over_time)
     if assessment.memory("histogram"):
         yield _across_sites(assessment, at_horizon)
@@ -80,7 +79,7 @@ def _overall(assessment: Assessment) -> Iterator[Measure]:
     observed = total.outcomes / total.rows
     expected = total.predicted / total.rows
     spread = max(total.squared_outcomes / total.rows - observed**2, 0)
-    variance = float(sums["variance"]) if outcome.model == COX else spread * total.rows
+    variance = float(sums["variance"]) if outcome.family.has_baseline_hazard else spread * total.rows
     error = math.sqrt(variance) / total.rows
     squared_error = float(sums["errors"]) / total.rows
 
@@ -89,7 +88,7 @@ def _overall(assessment: Assessment) -> Iterator[Measure]:
         yield Measure(name="scaledBrier" if outcome.events else "rSquared", estimate=1 - squared_error / spread)
     yield Measure(name="observed", estimate=observed, standard_error=error)
     yield Measure(name="expected", estimate=expected)
-    if outcome.model != "linear" and observed and expected:
+    if not outcome.family.is_linear and observed and expected:
         yield Measure(name="observedOverExpected", estimate=observed / expected, standard_error=error / expected)
 
 
@@ -107,6 +106,7 @@ def _recalibrated(assessment: Assessment, name: MeasureName) -> Measure:
     if name == "slope":
         return Measure(name=name, estimate=1 + effect.estimate, standard_error=effect.standard_error)
     error = effect.standard_error
-    if assessment.view.outcome.model == COX:  # the delta method: error² is the shift for one further event
+    if assessment.view.outcome.family.has_baseline_hazard:
+        # The delta method: error² is the shift for one further event.
         error = error**2 * math.sqrt(assessment.memory("sums")["variance"])
     return Measure(name=name, estimate=effect.estimate, standard_error=error)

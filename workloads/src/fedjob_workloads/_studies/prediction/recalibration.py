@@ -14,15 +14,14 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import column
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.prediction.links import INVERSE_LINKS
 from fedjob_workloads._studies.prediction.risk_model import Observed
 from fedjob_workloads._studies.regression.fit import Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmLikelihood
+from fedjob_workloads._studies.regression.links import risk_by_time
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.likelihood import WithinSites
 
@@ -43,9 +42,10 @@ def scored_frame(frame: Frame, predictors: Floats, seen: Observed) -> Frame:
 def intercept_fit(model: str, rows: int) -> NewtonFit:
     """Return the fit whose only parameter is the intercept."""
     design = Design((Column(),), offsets=(_PREDICTOR,))
-    if model == COX:
-        return _ShortSteps(_ExpectedEvents(design, Outcome(_OUTCOME, model)), rows)
-    return NewtonFit(GlmLikelihood(design, Outcome(_OUTCOME, model)), rows)
+    outcome = Outcome(_OUTCOME, model)
+    if outcome.family.has_baseline_hazard:
+        return _ShortSteps(_ExpectedEvents(design, outcome), rows)
+    return NewtonFit(GlmLikelihood(design, outcome), rows)
 
 
 def slope_fit(model: str, rows: int, mean: float, deviation: float) -> NewtonFit:
@@ -53,7 +53,7 @@ def slope_fit(model: str, rows: int, mean: float, deviation: float) -> NewtonFit
     slope = Column((Factor(_PREDICTOR),), mean, deviation)
     outcome = Outcome(_OUTCOME, model)
     likelihood: Likelihood
-    if model == COX:
+    if outcome.family.has_baseline_hazard:
         likelihood = WithinSites(design=Design((slope,), (_PREDICTOR,)), outcome=outcome, grid=None)
     else:
         likelihood = GlmLikelihood(Design((Column(), slope), (_PREDICTOR,)), outcome)
@@ -66,7 +66,7 @@ class _ExpectedEvents(GlmLikelihood):
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:
         predictors = self.design.predictors(frame, parameters)
-        risks = INVERSE_LINKS[COX](predictors)
+        risks = risk_by_time(predictors)
         slopes = np.exp(predictors) * (1 - risks)
         excess = self.outcome.values(frame).sum() - risks.sum()
         return {"loss": 0.0, "score": [excess], "information": [[slopes.sum()]]}

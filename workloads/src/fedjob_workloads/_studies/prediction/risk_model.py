@@ -14,7 +14,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
@@ -63,7 +62,7 @@ def fitted_model(view: View, estimates: Estimates, fit: Memory) -> RiskModel:
         raise AlgorithmError(f"{name} has no estimate; remove its term, or join levels")
     design = Design(tuple(Column(column.factors) for column in view.design.columns), view.design.offsets)
     log_baselines: dict[float | None, float] = {}
-    if view.outcome.model == COX and (baseline := baseline_hazard(view, fit)):
+    if view.outcome.family.has_baseline_hazard and (baseline := baseline_hazard(view, fit)):
         times = view.parameters.times
         for time, hazard in zip(times, baseline.cumulative(np.array(times)), strict=True):
             if not hazard:

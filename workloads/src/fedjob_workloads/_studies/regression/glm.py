@@ -17,7 +17,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol.declaration import Link
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -50,15 +50,14 @@ class GlmModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        traits = model_traits(self.view.outcome.model)
+        traits = self.view.outcome.family
         design = self.view.standardisation.design
-        if traits.has_identity_link:  # least squares reach the maximum in one step from anywhere
+        if traits.is_linear:  # least squares reach the maximum in one step from anywhere
             return {}
         if traits.is_binary and not design.offsets:  # it starts at zero, where the information is largest
             return {}
         if self.view.clearance:
-            is_model_of_counts = traits.minimum == 0 and not traits.is_binary
-            return {START: PooledRate(design, self.view.outcome)} if is_model_of_counts else {}
+            return {START: PooledRate(design, self.view.outcome)} if traits.link is Link.LOG else {}
         return {START: _FirstIntercept(design, self.view.outcome)}
 
     @override
@@ -73,9 +72,15 @@ class GlmModel(Model):
         return self._fit(likelihood, is_robust=is_robust, site_parameters=self.view.site_count)
 
     @override
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        outcome = self.view.outcome
+        intercept = site_intercept(frame, outcome, design.offset(frame)) or 0.0  # 0 if the best one is infinite
+        return NewtonFit(GlmLikelihood(design, outcome, intercept), len(frame), is_robust)
+
+    @override
     def checked(self, main: Estimator) -> Task:
         view = self.view
-        is_count = model_traits(view.outcome.model).minimum == 0 and not view.outcome.events
+        is_count = view.outcome.family.has_poisson_variance and not view.outcome.events
         if not is_count or "fraction" in view.codes:  # other outcomes have a warning of their own
             return main
         kind = _GlmWithinSites if view.formula.has_site_intercepts else GlmLikelihood
@@ -98,7 +103,7 @@ class GlmLikelihood(Likelihood):
         self.outcome = outcome
         self._intercept = intercept
         self._row_weights = row_weights
-        self.is_least_squares = model_traits(outcome.model).has_dispersion
+        self.is_least_squares = outcome.family.has_dispersion
 
     @override
     def start(self) -> Floats:
@@ -163,9 +168,9 @@ def site_intercept(
 ) -> float | None:
     """Return the intercept that fits a site's rows best; ``None`` if it is infinite, as without events."""
     y = outcome.values(frame)
-    traits = model_traits(outcome.model)
+    traits = outcome.family
     family = frame.family(outcome.model)
-    if traits.has_identity_link:
+    if traits.is_linear:
         return float(np.average(y - predictors, weights=row_weights))
     is_constant = y.min() == y.max()
     is_at_limit = traits.is_binary or y[0] in (traits.minimum, traits.maximum)  # such as a count of 0
@@ -218,7 +223,7 @@ class _FirstIntercept(Task):
 
 @dataclass(frozen=True)
 class PooledRate(Task):
-    """Finds the first intercept of a model of counts. No sum depends on a site's own rate, as a project requires."""
+    """Finds the first intercept under the log link. No sum depends on a site's own rate, as a project requires."""
 
     design: Design
     outcome: Outcome

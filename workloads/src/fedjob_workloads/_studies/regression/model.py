@@ -2,7 +2,7 @@
 
 A study fits its outcome several times: to all terms, to each alone, and so on. It asks its `Model` for an *estimator*
 for each *design*, a list of columns. An estimator is a *task*, a computation that takes one step in each round. The
-*view* has the formula, and the results of earlier tasks. A new kind of regression needs only `Model.estimator`.
+*view* has the formula, and the results of earlier tasks. A new kind of regression needs only the abstract methods.
 """
 
 from abc import ABC, abstractmethod
@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
 from fedjob_workloads._studies.regression.weights import RowWeights
@@ -41,6 +42,10 @@ class Model(ABC):
     @abstractmethod
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
         """Return the task that fits some columns, which may be none."""
+
+    @abstractmethod
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        """Return the task that fits some columns to one site's rows, for ``siteEstimates``."""
 
     def within_sites(self, design: Design) -> Estimator | None:  # noqa: ARG002 - for subclasses
         """Return the task that fits the columns while each site fits its own intercept or baseline, and keeps it.

@@ -25,6 +25,7 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_protocol._schemas.study_result import Effect
+from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -38,7 +39,7 @@ from fedjob_workloads._studies.regression.fit import (
     NewtonFit,
     has_converged,
 )
-from fedjob_workloads._studies.regression.glm import START, PooledRate
+from fedjob_workloads._studies.regression.glm import START, PooledRate, site_intercept
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
@@ -57,9 +58,20 @@ _SERIES: Final = Polynomial([(-1) ** power / (power + 1) for power in range(12)]
 _SMALL: Final = 0.02
 
 
+@built_in("negbin")
 class NegativeBinomialModel(Model):
     """A negative binomial regression. Each fit has its own theta, so their deviances cannot be compared."""
 
+    traits = ModelTraits(
+        title="Negative binomial regression",
+        minimum=0,
+        is_count=True,
+        allows_overdispersion=True,
+        link=Link.LOG,
+        methods=(StudyMethod.EFFECTS, StudyMethod.SITE_INTERCEPTS),
+        ratio="rate ratio",
+        predictor="log rate",
+    )
     has_comparable_deviances = False
 
     @override
@@ -76,6 +88,12 @@ class NegativeBinomialModel(Model):
     @override
     def within_sites(self, design: Design) -> "NegativeBinomialFit":
         return NegativeBinomialFit(design, self.view.outcome, self.view.rows, site_intercepts=self.view.site_count)
+
+    @override
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        outcome = self.view.outcome
+        intercept = site_intercept(frame, replace(outcome, model="poisson"), design.offset(frame)) or 0.0
+        return NegativeBinomialFit(design, outcome, len(frame), intercept, is_robust)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:

@@ -15,7 +15,7 @@ second derivatives. A *design* lists the model's columns, and a *frame* has a si
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final
 
@@ -24,6 +24,7 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol.declaration import Link, ModelTraits, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -39,8 +40,17 @@ _OFFSET: Final = "offset"
 _SMALLEST_SPACING: Final = 1e-12
 
 
+@built_in("ordinal")
 class OrdinalModel(Model):
     """A cumulative logit model."""
+
+    traits = ModelTraits(
+        title="Proportional-odds regression",
+        link=Link.LOGIT,
+        has_intercept=False,
+        has_thresholds=True,
+        ratio="common odds ratio",
+    )
 
     @override
     def preparations(self) -> Mapping[str, Task]:
@@ -58,6 +68,14 @@ class OrdinalModel(Model):
     @override
     def within_sites(self, design: Design) -> Estimator:
         return NewtonFit(self._likelihood(_OrdinalWithinSites, design), self.view.rows)
+
+    @override
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        outcome = self.view.outcome
+        codes, counts = np.unique(frame.codes(outcome.variable, outcome.levels), return_counts=True)
+        local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
+        likelihood = OrdinalLikelihood(design, local_outcome, counts.tolist(), float(design.offset(frame).mean()))
+        return NewtonFit(likelihood, len(frame), is_robust)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:

@@ -16,7 +16,6 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of
-from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
@@ -43,7 +42,7 @@ class StratifiedModel(GlmModel):
         of the sites' sums of products, from which one site could separate those of two others.
         """
         is_pooled = self.view.clearance is not None and self.view.clearance.is_pooled
-        return is_pooled and not model_traits(self.view.outcome.model).has_identity_link
+        return is_pooled and not self.view.outcome.family.is_linear
 
     @override
     def preparations(self) -> Mapping[str, Task]:

@@ -14,9 +14,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import uncoded
 from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol.strategies._diagnostics import SEPARATED, changes_much
 from fedjob_workloads._studies.regression.dispersion import PEARSON, is_too_large
 from fedjob_workloads._studies.rounds.task import Memory
@@ -34,15 +32,14 @@ def regression_warnings(view: View, regression: Regression, main: Memory) -> Ite
     yield from _separation(view, regression)
     deviance = regression.deviance
     is_perfect = deviance is not None and 0 <= deviance < PERFECT * (regression.null_deviance or 0)
-    if is_perfect and view.outcome.model == "linear":
+    if is_perfect and view.outcome.family.is_linear:
         yield "the terms give the outcome exactly, so errors and p values are rounding noise; check the formula"
     else:
         yield from _confounding(view, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
-    is_model_of_counts = model_traits(view.outcome.model).minimum == 0
     has_robust_errors = regression.errors != "Model"
-    if is_model_of_counts and not has_robust_errors:
+    if view.outcome.family.has_poisson_variance and not has_robust_errors:
         yield from _dispersion(view, regression, main)
 
 
@@ -95,7 +92,7 @@ def _separation(view: View, regression: Regression) -> Iterator[str]:
 
 
 def _confounding(view: View, regression: Regression) -> Iterator[str]:
-    remedy = f"add {'strata(.site)' if view.outcome.model == COX else '.site'} to the formula"
+    remedy = f"add {'strata(.site)' if view.outcome.family.has_baseline_hazard else '.site'} to the formula"
     if view.parameters.propensity:
         remedy += ", or .site to propensity"
     if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:

@@ -17,7 +17,6 @@ from typing import Any, Final
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.study_result import site_level
-from fedjob_protocol._schemas.study_settings import COX, ORDINAL
 from fedjob_workloads._studies.design.guesses import check_guessed_model
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, PlanOutcome, outcome_of, values_of
@@ -120,7 +119,7 @@ class View:
     def standardisation(self) -> Standardisation:
         """The task `DESIGN`. Cox, ordinal and stratified models have a baseline in place of the intercept."""
         formula = self.formula
-        has_baseline = self.outcome.model in (COX, ORDINAL) or formula.has_site_intercepts
+        has_baseline = not self.outcome.family.has_intercept or formula.has_site_intercepts
         variables = {variable for term in formula.terms for variable in term}
         factor_keys = self.factors | {SITE}
         levels = {variable.key: self.levels(variable) for variable in variables if variable.key in factor_keys}

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._schemas.study_survival import (
     Cause,
     CompetingRisks,
@@ -106,7 +105,7 @@ class CompetingSection(Section):
             return
         if not all(cause.occurs for cause in self._causes):
             yield "no analysed row has the competing event, so its cumulative incidence is 0"
-        if self.view.parameters.model == FINE_GRAY and formula.terms:
+        if self.view.parameters.family.models_subdistribution and formula.terms:
             yield "proportional subdistribution hazards are assumed, and not tested"
         if self._table is None:
             reason = self._survival.obstacle_to_curves or TOO_MANY_EXITS
@@ -132,7 +131,7 @@ class CompetingSection(Section):
         settings = self.view.parameters
         if not settings.competing:
             return ()
-        event_fit = "event-hazards" if settings.model == FINE_GRAY else MAIN
+        event_fit = "event-hazards" if settings.family.models_subdistribution else MAIN
         return (
             _Cause(EVENT, self.view.outcome, own="events", other="competing", fit=event_fit),
             _Cause(COMPETING, competing_outcome(self.view), own="competing", other="events", fit="competing-hazards"),

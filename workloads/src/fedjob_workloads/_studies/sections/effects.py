@@ -8,7 +8,7 @@ The *view* has the formula, and each task's results as its *memory*. A *modifier
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 from typing_extensions import override
@@ -18,7 +18,7 @@ from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
 from fedjob_protocol._schemas.study_result import Effect, Part
-from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL
+from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_compared
 from fedjob_workloads._studies.effects.covariance import stored_covariance
 from fedjob_workloads._studies.effects.interaction import interaction_test
@@ -26,6 +26,7 @@ from fedjob_workloads._studies.effects.means import MEANS, UNDEFINED, Means
 from fedjob_workloads._studies.effects.risks import RISKS, Risks
 from fedjob_workloads._studies.effects.spline_curves import spline_curves
 from fedjob_workloads._studies.effects.treatment import TREATMENT, Treatment
+from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.regression import MAIN, RegressionSection
@@ -33,9 +34,6 @@ from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._studies.survival.cox import CoxModel
 from fedjob_workloads._studies.survival.likelihood import AcrossSites
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
-
-_FAMILIES: Final = {"linear": "linear", "logistic": "logistic", "poisson": "poisson", NEGATIVE_BINOMIAL: "poisson"}
-"""The models whose means are standardised, each with the family for which its link is the canonical one."""
 
 
 class EffectsSection(Section):
@@ -51,7 +49,7 @@ class EffectsSection(Section):
             return {}
         if not self.view.is_done(MEANS):
             return {MEANS: self._means}
-        if self.view.outcome.model == COX and not self._obstacle_to_arms and not self._obstacle_to_risks:
+        if self.view.outcome.family.has_baseline_hazard and not self._obstacle_to_arms and not self._obstacle_to_risks:
             return {RISKS: self._risks}
         return {}
 
@@ -83,7 +81,7 @@ class EffectsSection(Section):
         if self.view.parameters.effect is None or self._fitted is None or self._obstacle_to_arms:
             return
         treatment = self._treatment
-        has_contrasts = not self._obstacle_of_model or self.view.outcome.model == "linear" or treatment.subgroups
+        has_contrasts = not self._obstacle_of_model or self.view.outcome.family.is_linear or treatment.subgroups
         for variable in treatment.numbers:
             if treatment.sizes(variable) or not variable.column_name:
                 continue
@@ -113,7 +111,7 @@ class EffectsSection(Section):
     @cached_property
     def _means(self) -> Means:
         assert self._fitted is not None
-        family = None if self._obstacle_of_model else _FAMILIES.get(self.view.outcome.model)
+        family = None if self._obstacle_of_model else link_of(self.view.outcome.model).canonical_family
         return Means(self._treatment, self._fitted, self._regression.model.weights, family)
 
     @cached_property
@@ -132,16 +130,19 @@ class EffectsSection(Section):
         formula = self.view.formula
         parameters = self.view.parameters
         model = self.view.outcome.model
+        family = self.view.outcome.family
+        is_glm = family.is_regression and family.has_intercept
         obstacles = {
-            f"the model {model} predicts no single mean": model not in (*_FAMILIES, COX),
+            f"the model {model} predicts no single mean": family.has_thresholds,
+            f"the model {model} does not support them": StudyMethod.EFFECTS not in family.methods,
             "they would have to allow for the competing events": parameters.competing,
             "with periods, the hazards are not taken as proportional": parameters.periods,
             "with Surv(start, stop, event), a row need not be a patient who is followed from time 0": formula.start,
             "with strata(.site), they need a linear, logistic or Poisson model without weights; write .site instead": (
-                is_stratified_by_site(formula) and (model in (COX, NEGATIVE_BINOMIAL) or parameters.propensity)
+                is_stratified_by_site(formula) and (not is_glm or parameters.propensity)
             ),
             "they would depend on each site's random intercept; write .site instead": (
-                formula.has_random_intercept and model != "linear"
+                formula.has_random_intercept and not family.is_linear
             ),
         }
         return next((reason for reason, applies in obstacles.items() if applies), None)
@@ -176,7 +177,7 @@ class EffectsSection(Section):
             overall=tuple(self._stated_risks()) if has_risks else (self._comparison(0, self.view.rows),),
             modifiers=tuple(map(self._modifier, treatment.modifiers)),
             curves=tuple(self._curves()) if has_risks else (),
-            reason=self._obstacle_to_risks if self.view.outcome.model == COX else self._obstacle_of_model,
+            reason=self._obstacle_to_risks if self.view.outcome.family.has_baseline_hazard else self._obstacle_of_model,
         )
 
     def _comparison(self, group: int, rows: int, level: str | None = None) -> Comparison:
@@ -186,7 +187,7 @@ class EffectsSection(Section):
         if not memory["sizes"][group]:
             contrasts = [Effect(reason=means.obstacle(memory, group))] * len(contrasts)
         fields = means.standardised(memory, group) if means.family else {}
-        if self.view.outcome.model == "linear":  # its differences need no baseline, and no third arm
+        if self.view.outcome.family.is_linear:  # its differences need no baseline, and no third arm
             fields["differences"] = contrasts
         elif level is not None:
             fields["on_model_scale"] = contrasts

@@ -26,7 +26,6 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term, label
 from fedjob_protocol._schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
-from fedjob_protocol._schemas.study_settings import FINE_GRAY, ORDINAL
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
@@ -60,7 +59,7 @@ class RegressionSection(Section):
     @property
     def is_robust(self) -> bool:
         """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
-        is_always_robust = self._is_weighted or self.view.parameters.model == FINE_GRAY
+        is_always_robust = self._is_weighted or self.view.parameters.family.models_subdistribution
         return is_always_robust or self.view.parameters.robust or self.view.formula.cluster is not None
 
     @property
@@ -101,9 +100,9 @@ class RegressionSection(Section):
         if cluster and cluster.columns and self.view.site_count > 1:  # cluster(.site) reads no column
             yield f"clusters lie within sites: the same value of {cluster.text} at two sites counts as two clusters"
         if self._site_may_confound and self.view.clearance:
-            term = ".site" if self.view.outcome.model == ORDINAL else "strata(.site)"
+            term = ".site" if self.view.outcome.family.has_thresholds else "strata(.site)"
             note = f"a project does not check whether the site confounds the model; to see that, add {term}"
-            if self.view.outcome.model != "logistic":
+            if not self.view.outcome.family.is_logistic:
                 note += ", which this kind of model allows only if each site alone has enough patients in every group"
             yield note
         if self._is_too_wide_to_refit:

@@ -21,9 +21,7 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_of
-from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_result import Effect, SiteEffect
-from fedjob_protocol._schemas.study_settings import COX
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.consent import sent
@@ -117,7 +115,7 @@ class SiteEstimates(Task):
     @property
     def _crude_estimate_tells_counts(self) -> bool:
         outcome = self.view.outcome
-        if outcome.model == COX:  # a hazard ratio also depends on the times
+        if outcome.family.has_baseline_hazard:  # a hazard ratio also depends on the times
             return False
         return bool(outcome.levels) or self._counts_events
 
@@ -125,7 +123,7 @@ class SiteEstimates(Task):
     def _counts_events(self) -> bool:
         """True if the outcome is yes or no, or is a count, whose model has the minimum 0."""
         outcome = self.view.outcome
-        return bool(outcome.events) or model_traits(outcome.family).minimum == 0
+        return bool(outcome.events) or outcome.family.minimum == 0
 
     def _empty_slots(self, status: _Status) -> Floats:
         return np.tile([float(status), 0, 0, 0], (len(self.columns), 1))
@@ -153,7 +151,7 @@ class SiteEstimates(Task):
             yield np.ones(len(y), dtype=bool)
         if self._counts_events:
             yield y > 0
-        if outcome.events and outcome.model != COX:
+        if outcome.events and not outcome.family.has_baseline_hazard:
             yield y == 0
 
     def _answer(self, frame: Frame) -> tuple[Floats, bool]:
@@ -165,7 +163,8 @@ class SiteEstimates(Task):
         slots = self._empty_slots(_Status.NOT_ESTIMABLE)
         y = self.view.outcome.values(frame)
         present = [column for column in self.columns if _occurs(column, frame)]
-        is_outcome_constant = y.min() == y.max() and self.view.outcome.model != COX  # survival times still differ
+        has_times = self.view.outcome.family.has_baseline_hazard  # which differ even if all rows have the event
+        is_outcome_constant = y.min() == y.max() and not has_times
         if not present or is_outcome_constant:
             return slots, False
         # A fit drops each column that follows from earlier ones. The treatment comes last, so that it gets no estimate,

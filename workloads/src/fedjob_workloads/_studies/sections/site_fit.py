@@ -5,19 +5,10 @@ totals. Nothing is sent. The *view* has the formula and the levels of all sites,
 rows, and a *design* lists the columns of the model.
 """
 
-from dataclasses import replace
-from typing import cast
-
-import numpy as np
-
 from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_settings import COX, NEGATIVE_BINOMIAL, ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
-from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
-from fedjob_workloads._studies.regression.glm import GlmLikelihood, site_intercept
-from fedjob_workloads._studies.regression.negative_binomial import NegativeBinomialFit
-from fedjob_workloads._studies.regression.ordinal import OrdinalLikelihood
+from fedjob_workloads._studies.regression.fit import Estimates
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, as_arrays
 from fedjob_workloads._studies.rounds.view import View
@@ -32,7 +23,7 @@ def site_design(view: View) -> Design:
     variables = (variable for term in terms for variable in term)
     levels = {variable.key: view.levels(variable) for variable in variables if variable.key in view.factors}
     columns = coded_columns(terms, levels, has_intercept=True, worded=view.worded)
-    if view.outcome.model not in (COX, ORDINAL):  # these have a baseline in place of the intercept
+    if view.outcome.family.has_intercept:
         intercept = Column()
         columns = (intercept, *columns)
     return Design(columns, view.formula.offsets)
@@ -42,28 +33,9 @@ def fit_alone(view: View, design: Design, frame: Frame) -> Estimates:
     """Return the model of a site's rows, with robust errors if the study has them."""
     standardisation = Standardisation(design, len(frame), centres=True)
     standardised = standardisation.standardised(_run_locally(standardisation, frame))
-    fit = _fit(view, standardised, frame)
     is_robust = view.parameters.robust or view.formula.cluster is not None
-    fit = replace(fit, rows=len(frame), is_robust=is_robust)
+    fit = model_of(view).at_one_site(standardised, frame, is_robust=is_robust)
     return fit.estimates(_run_locally(fit, frame))
-
-
-def _fit(view: View, design: Design, frame: Frame) -> NewtonFit | NegativeBinomialFit:
-    """Return the task that fits the study's kind of model. An ordinal one has only the levels that occur here."""
-    outcome = view.outcome
-    offset = design.offset(frame)
-    if outcome.model == COX:
-        return cast("NewtonFit", model_of(view).within_sites(design))
-    if outcome.model == ORDINAL:
-        codes, counts = np.unique(frame.codes(outcome.variable, outcome.levels), return_counts=True)
-        local_outcome = replace(outcome, levels=tuple(outcome.levels[code] for code in codes))
-        likelihood = OrdinalLikelihood(design, local_outcome, counts.tolist(), mean_offset=float(offset.mean()))
-        return NewtonFit(likelihood, rows=len(frame))
-    # The fit starts from 0 if the best intercept is infinite.
-    intercept = site_intercept(frame, replace(outcome, model=outcome.family), offset) or 0.0
-    if outcome.model == NEGATIVE_BINOMIAL:
-        return NegativeBinomialFit(design, outcome, len(frame), intercept)
-    return NewtonFit(GlmLikelihood(design, outcome, intercept), rows=len(frame))
 
 
 def _run_locally(task: Task, frame: Frame) -> Memory:

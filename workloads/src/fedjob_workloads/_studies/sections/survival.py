@@ -21,7 +21,6 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_protocol._schemas.study_survival_rules import varying_term
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
@@ -252,7 +251,7 @@ class SurvivalSection(Section):
         view = self.view
         if not has_converged(view.memory(MAIN)) or not view.formula.terms or self._model.weights:
             return None
-        if view.parameters.model == FINE_GRAY:
+        if view.parameters.family.models_subdistribution:
             return None
         typical_time = float(view.memory(FOLLOW_UP)["time"]) or 1.0
         likelihood = replace(self._model.likelihood(view.design), typical_time=typical_time)

@@ -18,7 +18,6 @@ from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._schemas.study_selection import select
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_protocol._tables.summary import Design
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -60,7 +59,7 @@ class StudyDataUse(DataUse):
 
     @override
     def ordered_columns(self) -> frozenset[str]:
-        outcomes = (each.formula.outcome for each in self._selections if each.parameters.model == ORDINAL)
+        outcomes = (each.formula.outcome for each in self._selections if each.parameters.family.has_thresholds)
         return frozenset(key for outcome in outcomes for key in outcome.columns)
 
     @override

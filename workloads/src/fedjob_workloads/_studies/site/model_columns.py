@@ -24,7 +24,6 @@ from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_settings import ORDINAL
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
 from fedjob_workloads._studies.design.values import Values
@@ -60,7 +59,7 @@ class ModelColumns:
     @cached_property
     def parameters(self) -> int:
         """The number of coefficients to which this site contributes."""
-        if self.frame.selection.parameters.model == ORDINAL:
+        if self.frame.selection.parameters.family.has_thresholds:
             intercepts = len(self._levels(self._formula.outcome)) - 1  # the thresholds between its levels
         elif self._formula.time is None:
             intercepts = 1

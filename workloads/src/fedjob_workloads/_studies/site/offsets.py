@@ -12,6 +12,7 @@ import numpy as np
 from fedjob_protocol._formula.functions import operands, unwrapped
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol.declaration import Link
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.shapes import STEEP_SHARE
 
@@ -45,8 +46,10 @@ def has_steep_offset(frame: Frame, min_cell: int) -> bool:
     total = np.sum([frame.numbers(offset) for offset in formula.offsets], axis=0)
     if np.ptp(total) > MAX_RANGE:
         return True
-    if formula.time is None and frame.selection.parameters.model in (None, "logistic", "ordinal"):
-        return False
+    study = frame.selection.parameters
+    if formula.time is None and not study.family.is_count:
+        # The weights of the logit link are bounded. Those of other links have no rule.
+        return study.model is not None and study.family.link is not Link.LOGIT
     # A rate has no upper bound, so the highest offsets can outweigh all others within a smaller range.
     weights = np.exp(total - total.max())
     if frame.patients is not None:
@@ -58,6 +61,6 @@ def has_steep_offset(frame: Frame, min_cell: int) -> bool:
 def _is_linear(frame: Frame) -> bool:
     selection = frame.selection
     if selection.parameters.model or selection.formula.time or selection.parameters.positive:
-        return selection.parameters.model == "linear"
+        return selection.parameters.family.is_linear
     outcome = frame.values[selection.formula.outcome.key]
     return outcome.kind == "Number" and not np.isin(outcome.data, (0, 1)).all()

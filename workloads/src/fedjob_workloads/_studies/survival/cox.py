@@ -18,6 +18,7 @@ from typing_extensions import override
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import NO_CONSENT, STRATIFY, USE_GRID
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
@@ -61,6 +62,10 @@ class CoxModel(Model):
     @override
     def within_sites(self, design: Design) -> Estimator:
         return CoxFit(self._within_sites(design), self.view.rows, is_robust=self.weights is not None)
+
+    @override
+    def at_one_site(self, design: Design, frame: Frame, *, is_robust: bool) -> Estimator:
+        return CoxFit(self._within_sites(design), len(frame), is_robust)
 
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:

@@ -6,7 +6,6 @@ of relapse, even if it leaves the hazard of relapse alone.
 
 from typing import Final
 
-from fedjob_protocol._schemas.study_settings import FINE_GRAY
 from fedjob_workloads._studies.paper.by_time import (
     HazardRatio,
     cause_title,
@@ -63,7 +62,7 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
         is_printed=True,
     )
     methods = ["The cause-specific hazards of both events were modelled by Cox regressions that censored the other."]
-    is_fine_gray = words.settings.model == FINE_GRAY
+    is_fine_gray = words.family.models_subdistribution
     if is_fine_gray:
         scope = "within each stratum" if words.formula.strata else "of all observations"
         methods.append(

@@ -63,7 +63,7 @@ def _within_follow_up(words: Wording, equation: Equation) -> dict[str, Any]:
 def _notes(words: Wording, equation: Equation) -> Iterator[str]:
     if equation.baselines:
         yield f"each risk is that of {words.event} by the stated {words.time}"
-    elif equation.model == "logistic":
+    elif words.family.is_binary:
         yield f"each prediction is the probability of {words.event}"
     if equation.baselines and equation.strata:
         yield "a risk is too low if the follow-up of its stratum ended before the stated time, which is not checked"

@@ -228,7 +228,7 @@ def _site_table(results: Sequence[Performance], words: Wording) -> TextTable:
         first = "auc"
     else:
         first = "meanSquaredError"
-    names = (first, "intercept" if words.result.model == "linear" else "observedOverExpected", "slope")
+    names = (first, "intercept" if words.family.is_linear else "observedOverExpected", "slope")
     rows = []
     for result in results:
         assert result.client is not None

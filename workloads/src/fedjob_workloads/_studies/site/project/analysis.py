@@ -101,13 +101,14 @@ class StudyAnalysis(Analysis):
     def _of_fit(self, selection: Selection, ledger: Ledger, earlier: Sequence[Column]) -> list[Submission]:
         outcome = selection.formula.outcome
         model = selection.parameters.model
+        family = selection.parameters.family
         two_valued = frozenset(key for key, is_two_valued in ledger.is_two_valued.items() if is_two_valued)
         variables = Variables(self._declared, self._categorical, two_valued)
         # Without a stated model, the study chooses one by the values of the outcome.
         seems_linear = model is None and selection.formula.time is None and not variables.is_factor(outcome)
-        may_be_linear = model == "linear" or (model is None and not self._has_events(selection, variables))
+        may_be_linear = family.is_linear or (model is None and not self._has_events(selection, variables))
         gaps = gaps_of(selection, self._declared, ledger)
-        is_linear = model == "linear" or seems_linear
+        is_linear = family.is_linear or seems_linear
         study = CodedStudy(selection, variables, gaps=gaps, is_linear=is_linear, is_exception=self._is_exception)
         alone = replace(study, gaps=Gaps())  # for the figures that are not compared with other rows
 

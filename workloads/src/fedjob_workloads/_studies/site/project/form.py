@@ -14,11 +14,12 @@ from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, source_column
 from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._schemas.families import supports
 from fedjob_protocol._schemas.study_effects import joint_variables
 from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import NEGATIVE_BINOMIAL
 from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._tables.keys import key_among, value_key
+from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import changed_treatment, omitting_sites, short_names
 from fedjob_workloads._studies.site.offsets import is_exposure
@@ -27,8 +28,6 @@ from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.sample import expressions
 from fedjob_workloads._studies.site.shapes import LOGARITHMS
 
-POOLED_MODELS: Final = (None, "linear", "logistic", "poisson")
-_COUNT_MODELS: Final = ("poisson", NEGATIVE_BINOMIAL)
 MAX_CURVES: Final = 4
 """The most curved functions of one column in a project."""
 _FEWER_GROUPS: Final = "merge levels, use fewer terms"
@@ -47,7 +46,7 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
         if study.periods:
             ways.append("use wider periods or those of earlier analyses")
         return ", ".join([*ways, _FEWER_GROUPS])
-    if study.model not in POOLED_MODELS:
+    if not supports(study.model, StudyMethod.POOLING):
         return f"use a linear, logistic or Poisson model, {_FEWER_GROUPS}"
     if study.site_estimates:
         return f"omit site_estimates, {_FEWER_GROUPS}"
@@ -59,9 +58,9 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
         return f"leave out the terms with .site, {_FEWER_GROUPS}"
     if study.robust or formula.cluster:
         return f"omit robust and cluster(), {_FEWER_GROUPS}"
-    # In these two models, a fit within sites has the plain fit's weights, apart from one factor for each site. So the
-    # two fits together would show the sites' own sums.
-    is_logistic = not may_be_linear and study.model != "poisson"
+    # In a linear or Poisson model, a fit within sites has the plain fit's weights, apart from one factor for each site.
+    # So the two fits together would show the sites' own sums.
+    is_logistic = study.family.is_logistic if study.model else not may_be_linear
     if not is_logistic and (formula.adjusts_for_site or formula.has_site_term):
         cause = "only a logistic model can adjust for the site without showing each site's sums"
         stating = "" if study.model else 'state model="logistic" if the outcome is 0 or 1, '
@@ -107,7 +106,7 @@ def _tests_levels(call: Node, declared: Declared) -> bool:
 def steered_weights(selection: Selection) -> Iterator[str]:
     """Object to the ways in which a formula could put the weights of a fit that is not linear on chosen rows."""
     formula = selection.formula
-    if formula.offsets and not (selection.parameters.model in _COUNT_MODELS and is_exposure(formula.offsets)):
+    if formula.offsets and not (selection.parameters.family.is_count and is_exposure(formula.offsets)):
         problem = "an offset can put all weight on one patient"
         yield f"{problem}; use it as a term, use offset(log(column)) in a Poisson model"
     for node in (*(node for term in formula.terms for node in term), *formula.offsets):
