@@ -4,6 +4,10 @@ One algorithm runs the whole study. Its first round is a *census* of rows and le
 Table 1 and the regression list their *tasks*, and each round takes one step of every open task. Tasks ask only for
 sums, so secure aggregation changes no result.
 
+A task keeps its state and results in a *memory*, and the *view* has the formula and all memories. A *frame* has a
+site's analysed rows, a *design* the columns of a model, and a *selection* the expressions that a model reads. A *key*
+is a name or value in normalised spelling. The *survey* summarises each site's columns before round 1.
+
 The algorithm's folders import no program, and of each other only those in later lines:
 
 - ``plan`` runs several models side by side. All later folders know only one model.

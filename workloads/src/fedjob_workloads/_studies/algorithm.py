@@ -4,8 +4,7 @@ In each round, the aggregator calls `Study.ask`, every site `Study.contribute`, 
 the totals. The first round is the *census* of rows and levels. After it, each *section* of the results lists its
 *tasks*, such as a fit, and a round takes one step of every task that has not ended.
 
-The state has the tasks' *memories*, for each model of the study's *plan*; `Progress` reads it. A site's *frame* has the
-rows that one model analyses.
+The state has the tasks' *memories*, for each model of the study's *plan*; `Progress` reads it.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

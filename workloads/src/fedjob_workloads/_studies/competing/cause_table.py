@@ -1,6 +1,6 @@
 """Pool a life table that counts the competing events beside the studied ones, as ``(groups, times)``.
 
-Its *timeline* has the times of both causes. A *frame* has a site's analysed rows.
+The *timeline* has the times of both causes.
 """
 
 from collections.abc import Mapping

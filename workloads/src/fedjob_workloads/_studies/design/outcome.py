@@ -7,9 +7,6 @@ second is the event. The codes 1 and 2 are refused unless the parameter ``positi
 
 A subgroup may lack some values. Its codes 1 and 1 could be two deaths or two survivors, and its counts 0 and 1 look
 like yes and no. So the decision also takes the values that the other models of the *plan* have found.
-
-The *selection* has the study's formula and parameters, and a *frame* has a site's analysed rows. A *key* is a
-normalised spelling, in which yes and no are 1 and 0.
 """
 
 from collections.abc import Collection

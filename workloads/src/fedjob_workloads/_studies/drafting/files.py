@@ -4,7 +4,7 @@ A *rehearsal* reads the files as the job would. It includes the *census*, a stud
 and chooses the model and the event. The draft's notes tell the user these results before the job runs.
 
 The rehearsal's *survey* has each site's summary of its columns. A private job gets no such summaries, so its manifest
-has to *declare* the columns and their values. A *key* is a name without differences of spelling.
+has to *declare* the columns and their values.
 """
 
 from dataclasses import replace

@@ -8,7 +8,7 @@ One round gives the risks, their derivatives, and once more the fit's sums over 
 second round, for the products of each row's or cluster's *influence*: the derivative of the risks by its weight.
 
 The *timeline* has a *slot* for each stratum and time with events. A slot's rows are summed in one *cell*, and tied
-events in a second one. A *frame* has a site's analysed rows.
+events in a second one.
 """
 
 import math

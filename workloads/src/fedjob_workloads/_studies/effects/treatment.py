@@ -4,8 +4,7 @@ A factor's arms are its levels. For a number, one round of sums tells whether it
 *measured*, and two round values around its mean are compared, such as the ages 50 and 60. Adding 1 to each patient's
 own value would be no alternative: the sums would then count the patients just below each threshold of the formula.
 
-A *modifier* is a variable that interacts with the treatment. The *view* has the formula and the results of earlier
-rounds, and a *frame* has a site's analysed rows.
+A *modifier* is a variable that interacts with the treatment.
 """
 
 import math

@@ -3,9 +3,6 @@
 Each names the *estimator*, the task that fits some columns over several rounds. Before any fit, the task *scatter*
 checks that the rows can tell the variance between sites, and finds the columns that vary within them. Afterwards, the
 classes warn where few or extreme sites make that variance unreliable.
-
-A *task* is a computation over one or more rounds, and its *memory* has its results. The *view* has what the study knows
-so far, such as its sites and its *design*, the columns of the model.
 """
 
 from collections.abc import Iterable, Mapping

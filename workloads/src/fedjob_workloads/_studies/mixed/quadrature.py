@@ -12,8 +12,6 @@ of 0, and the deviation 1. The mode is 0, the curvature is 1 + 12 / 4, and the w
 Mode and width depend on the p parameters, and the derivatives include that. If they took the nodes as fixed, the score
 would not be the loss's gradient at a site without events. At a huge site, the information would be the difference of
 two nearly equal numbers, and lose its digits.
-
-The *frame* has the site's rows, and the *design* turns them into the columns of the model.
 """
 
 import math

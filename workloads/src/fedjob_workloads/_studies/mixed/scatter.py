@@ -4,9 +4,6 @@ The *scatter* of a site is the sum of the products of its rows' deviations from 
 2, the part *within* the site. The part *between* sites is the rows times the squared mean, 8, and both add up to the
 plain squares, 10. For p columns and the outcome, each part has the shape ``(p + 1, p + 1)``. The rank that is lost
 within sites counts the columns that only tell sites apart. If they are as many as the sites, no variance is left.
-
-A site computes both parts from its *frame*, its analysed rows. The *view* has what the study knows so far, such as its
-*design*, the columns of the model. A task's *memory* holds its results.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,8 +1,7 @@
 """Build Table 1 of a study's report: each variable in each arm and overall, without small counts.
 
-An *arm* is a group of rows with one value of the column ``by``. A count is *small* if it is above 0 and below
-``min_count``. Further cells are hidden with it, so that no total reveals it. Rows that have no arm are protected like
-one more arm, since the total less the arms gives them.
+A count is *small* if it is above 0 and below ``min_count``. Further cells are hidden with it, so that no total reveals
+it. Rows that have no arm are protected like one more arm, since the total less the arms gives them.
 
 A *line* is a row of the table, such as one level of a variable. ``described`` is a variable with its true figures.
 """

@@ -4,8 +4,7 @@ The table by site comes from the survey, in which a site may withhold its small 
 table by arm comes from the study's sums, whose totals are true. A true total less the sites that are shown would give
 the withheld count. So the table by site gets the true totals, and hides further sites until no such difference is left.
 
-An *arm* is a group of rows with one value of the column ``by``. The *survey* is each site's summary of its columns
-before round 1. A site is a *cover* if it is hidden only so that subtraction does not reveal another.
+A site is a *cover* if it is hidden only so that subtraction does not reveal another.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -3,7 +3,7 @@
 A curve comes with numbers at risk and events. At time 0, the number at risk is the size of the arm, and the events add
 up to its total. So each is left out wherever the table hides that figure.
 
-An *arm* is a group of rows with one value of the column ``by``. ``min_count`` is the smallest count that is shown.
+``min_count`` is the smallest count that is shown.
 """
 
 from collections.abc import Iterator

@@ -3,7 +3,7 @@
 The stages stand one below the other on a *trunk*. The rows that leave after a stage are in a box to its right, and the
 arms branch off at the bottom. Lengths are in pixels from the top left. A hidden count is shown as its possible range.
 
-The box of the rows that leave is a *loss*. An *arm* is a group of rows with one value of the column ``by``.
+The box of the rows that leave is a *loss*.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

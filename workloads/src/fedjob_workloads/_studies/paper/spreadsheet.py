@@ -3,7 +3,7 @@
 Each line has one figure, in the columns section, name, level, site, measure and value. In Table 1 by arm, whose
 sections begin with ``baseline``, the arm stands in the place of the site.
 
-An *arm* is a group of rows with one value of the column ``by``. `field_lines` gives a line for each figure of a record.
+`field_lines` gives a line for each figure of a record.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,7 @@
 """Name a study's model, outcome and effects in words, for the title, the tables and the methods of its report.
 
 `Wording` joins the manifest's ``settings``, the aggregator's stored ``result``, and the ``names`` that spell its
-columns and values as the sites' files do. A *key* is such a name in normalised spelling.
+columns and values as the sites' files do.
 """
 
 import re

@@ -5,8 +5,7 @@
 3. Side by side: the fits of the calibration *intercept* and *slope*, and the *histogram* for pairs across sites.
    The slope's fit of a Cox model has no intercept, so for a curve, a fit of its *level* follows.
 
-A site's *frame* has its analysed rows, and the *view* has the results of earlier rounds. A Cox model is assessed at a
-*horizon*. `measures` turns the totals into the results.
+A Cox model is assessed at a *horizon*. `measures` turns the totals into the results.
 """
 
 import math

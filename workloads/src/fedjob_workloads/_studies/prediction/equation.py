@@ -1,7 +1,7 @@
 """Write down a fitted model as an `Equation`, from which a report can predict without the job.
 
-The *view* has the formula and the results of all rounds. A Cox model keeps its baseline hazard only at the study's
-``times``, since neighbouring steps of the whole curve would show the risk scores of single patients.
+A Cox model keeps its baseline hazard only at the study's ``times``, since neighbouring steps of the whole curve would
+show the risk scores of single patients.
 """
 
 import math

@@ -2,8 +2,6 @@
 
 As in R's ``glm``, the second of the treatment's two levels counts as treated. The arms *overlap* where patients with
 the same values are found in both. If a term predicts the arm of some rows with certainty, it is *separated*.
-
-The *view* has the study's formulas, and the *memory* of each *task*, a computation over several rounds.
 """
 
 from collections.abc import Mapping

@@ -5,8 +5,7 @@
    the other models of a plan go on.
 3. Weighted sums follow. A site checks the coefficients that come with each request, and so does not rely on step 2.
 
-The *view* has the study's formulas, and the *memory* of each *task*, a computation over several rounds. A *frame* has a
-site's analysed rows. The *estimand* names the patients whom the weights represent.
+The *estimand* names the patients whom the weights represent.
 """
 
 from collections.abc import Mapping

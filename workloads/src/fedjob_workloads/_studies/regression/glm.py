@@ -5,8 +5,7 @@ the score is y - q and the weight is q (1 - q). With the model matrix x of the s
 ``scores @ x`` and ``(x.T * weights) @ x``, from which the aggregator takes Newton's step. For example, the row [1, 2]
 with an event and q = 1/2 adds [0.5, 1] to the score, and [[0.25, 0.5], [0.5, 1]] to the information.
 
-A *design* lists the columns of x, and a *frame* has a site's analysed rows. The *view* has the formula and the results
-of earlier rounds. The *loss* is half the deviance.
+The *loss* is half the deviance.
 """
 
 from collections.abc import Iterator, Mapping

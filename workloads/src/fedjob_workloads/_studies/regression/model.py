@@ -1,8 +1,8 @@
 """The interface of a kind of regression in a study, such as the logistic, the ordinal or Cox's.
 
 A study fits its outcome several times: to all terms, to each alone, and so on. It asks its `Model` for an *estimator*
-for each *design*, a list of columns. An estimator is a *task*, a computation that takes one step in each round. The
-*view* has the formula, and the results of earlier tasks. A new kind of regression needs only the abstract methods.
+for each *design*, a list of columns. An estimator is a *task*, a computation that takes one step in each round. A new
+kind of regression needs only the abstract methods.
 """
 
 from abc import ABC, abstractmethod

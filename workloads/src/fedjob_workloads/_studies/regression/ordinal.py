@@ -9,8 +9,7 @@ sites send loss, score and information. The third depends only on the *spacing* 
 aggregator adds it from the number of rows at each level. Newton's method then takes its step.
 
 The *loss* is minus the log-likelihood, the *score* is the log-likelihood's gradient, and the *information* is minus its
-second derivatives. A *design* lists the model's columns, and a *frame* has a site's analysed rows. A parameter is
-*aliased* if it follows from others, and so has no estimate.
+second derivatives. A parameter is *aliased* if it follows from others, and so has no estimate.
 """
 
 import math

@@ -4,8 +4,6 @@ A row moves the p coefficients in two ways: by its own weighted *score* u, and b
 coefficients from which all weights follow. The ``(q, p)`` *sensitivity* D is the derivative of the total score with
 respect to these. So the sandwich takes ``u + f @ D`` in place of u. That is the M-estimator of both models together
 (Stefanski and Boos, The American Statistician 56, 2002), and costs one more round, for D.
-
-A *frame* has a site's analysed rows, and a fit's *memory* of arrays lasts from round to round.
 """
 
 from collections.abc import Iterator, Mapping

@@ -2,9 +2,6 @@
 
 Fits then use ``(x - centre) / scale``, since products of uncentred columns would lose digits. For the ages 40 and 60,
 the sites' sums are 100 and, of the squares, 5200. So the centre is 50, and the scale is the root of 2600 - 2500, or 10.
-
-The *design* lists the columns, and a *frame* has a site's analysed rows. A task's *memory* is what later rounds can
-read.
 """
 
 from collections.abc import Mapping

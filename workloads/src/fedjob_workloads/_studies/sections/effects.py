@@ -3,7 +3,7 @@
 Only the parameter ``effect`` takes further sums. Its task ``arms`` finds the arms and subgroups while the model is
 fitted. Then ``means`` predicts all rows under each arm, and for a Cox model ``standardised-risks`` does so over time.
 
-The *view* has the formula, and each task's results as its *memory*. A *modifier* interacts with the treatment.
+A *modifier* interacts with the treatment.
 """
 
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 The regression waits for the weights. Beside its first step, the sites then send the sums for *balance*, the likeness of
 the weighted arms, and for *overlap*, the range of propensities that both arms have. An arm's *effective size* is the
 number of unweighted rows that would give a mean of the same precision.
-
-The *view* has the study's formulas, and the *memory* of each *task*, a computation over several rounds.
 """
 
 import re

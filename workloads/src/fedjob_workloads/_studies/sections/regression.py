@@ -10,8 +10,6 @@ One formula takes several fits, which run side by side as tasks. For ``ill ~ age
 
 With weights, the crude fits stay unweighted, all others are weighted, and no deviance is reported.
 
-The *view* has the formula, its columns (the *design*), and the memory of each task.
-
 A *term* is a tuple of variables: one for a main effect, several for an interaction, and none for the intercept. A
 column is *aliased* if it follows from others, and so has no estimate.
 """

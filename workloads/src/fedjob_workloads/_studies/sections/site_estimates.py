@@ -7,7 +7,7 @@ A slot has a status, the estimate, its standard error, and its degrees of freedo
 A site gives no estimate without consent, or with a small *cell*: too few patients with one treatment and outcome. If
 its counts could then be found by subtraction, the smallest other site loses its estimate too, as a *cover*.
 
-A *frame* has a site's analysed rows. A *crude* estimate is one that is not adjusted for other terms.
+A *crude* estimate is one that is not adjusted for other terms.
 """
 
 import math

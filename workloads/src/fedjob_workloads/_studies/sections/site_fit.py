@@ -1,8 +1,7 @@
 """Fit a study's formula to the rows of one site, at that site, for the parameter ``siteEstimates``.
 
 The same tasks that fit the pooled model over many rounds run here in a local loop, with the site's own sums as the
-totals. Nothing is sent. The *view* has the formula and the levels of all sites, the *frame* has this site's analysed
-rows, and a *design* lists the columns of the model.
+totals. Nothing is sent.
 """
 
 from fedjob_protocol._formula.tree import SITE

@@ -5,8 +5,6 @@ of all sites, and then for a *life table*: the events and the rows at risk at ea
 parameter ``by``. That gives Kaplan-Meier curves and the log-rank test. After the main fit, one more task tests whether
 the hazards are proportional. Whatever a site's policy rules out is left out with a note. With propensity weights,
 the curves are weighted, and there is neither test.
-
-A *task* is a computation over several rounds. The *view* has the formula, and each task's results as its *memory*.
 """
 
 from collections.abc import Iterator, Mapping

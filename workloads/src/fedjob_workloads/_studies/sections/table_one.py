@@ -4,8 +4,6 @@ It chooses the variables, and runs two tasks: the *moments* give counts, means a
 *quartiles* are searched. A `Samples` stands for one variable in all groups. Group 0 has all rows, and the others are
 the levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
 patients in some cell, a variable is shown only overall or not at all, and a note says so.
-
-The *view* has the formula, the levels of each variable by its *key* (its normalised text), and each task's results.
 """
 
 import math

@@ -10,8 +10,7 @@ As in every job, the site also checks the columns of its file, and compares the 
 Each model of a plan passes all of this, and `plan_rows` compares the models with each other. No rule looks at the
 figures that `withholding` has taken out.
 
-The *survey* pools the sites' summaries of their columns before round 1, and its result is the *preparation*. The
-*frame* has the rows that the study analyses, and the *offer* is what the site's policy allows for this table.
+The *survey* pools the sites' summaries of their columns before round 1, and its result is the *preparation*.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -1,9 +1,8 @@
 """Build a study's model from one site's own rows and levels, and find the small groups that its sums would show.
 
-A strict site does this before it has sent anything, so the levels of other sites are not known yet. The *frame* holds
-the study's variables in its complete rows. A *factor* is a variable with categories or with only two values. A *table*
-is a tuple of factors, such as (arm, sex), and its *cells* are the combinations of their values. A cell is small if it
-has fewer patients than ``statistics.minCell``.
+A strict site does this before it has sent anything, so the levels of other sites are not known yet. A *factor* is a
+variable with categories or with only two values. A *table* is a tuple of factors, such as (arm, sex), and its *cells*
+are the combinations of their values. A cell is small if it has fewer patients than ``statistics.minCell``.
 
 ``by`` is the column whose groups Table 1 compares. A row's *concealment* is 1 minus its leverage: near 0, some weighted
 sum of the model's columns is zero in all other rows, so the study's sums would show that row's values.

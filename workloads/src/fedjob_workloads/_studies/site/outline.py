@@ -4,9 +4,8 @@ The survey sees only the rows that a subset keeps, so it misses a site whose ``w
 survey, each site therefore sends an *outline*. For each such *input* of the study, it has flags, rounded quartiles,
 and short hashes of the common values. No quartiles leave if the policy forbids them or the patients are too few.
 
-The *survey* pools the sites' summaries of their columns before round 1. The *frame* has the rows that the file
-*offers*, and marks those that the study *analyses*. ``limits.min_cell`` is the fewest patients that the site allows in
-a group.
+The *frame* has the rows that the file *offers*, and marks those that the study *analyses*. ``limits.min_cell`` is the
+fewest patients that the site allows in a group.
 
 In a project, all rows count as analysed and none is counted, so that an outline does not depend on the subset.
 """

@@ -2,7 +2,7 @@
 
 They run while the client loads the job, before anything about the rows has left. A study needs enough patients, few
 enough parameters, the outcome that the policy fixes, and no dates. It may form no *small group*, one with fewer
-patients than ``statistics.minCell``. The *frame* holds the study's variables in the complete rows of its subset.
+patients than ``statistics.minCell``.
 
 The server reads each refusal, so the messages quote only the job, and never a value or a count of the site.
 

@@ -7,9 +7,9 @@ the survey. Otherwise, the difference between the sums of survey and model would
 Each model of a *plan* has its own frame, from one reading of the file. The survey then covers each column in the rows
 of the models that use it.
 
-The *survey* pools the sites' summaries of their columns before round 1. A column's *key* is its normalised name, and it
-is *declared* if ``privacy.columns`` lists it. The *dot* in ``ill ~ .`` stands for all other columns. The *offer* is
-what a site's policy allows for this table, and ``by`` is the column whose groups Table 1 compares.
+A column's *key* is its normalised name, and it is *declared* if ``privacy.columns`` lists it. The *dot* in ``ill ~ .``
+stands for all other columns. The *offer* is what a site's policy allows for this table, and ``by`` is the column whose
+groups Table 1 compares.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

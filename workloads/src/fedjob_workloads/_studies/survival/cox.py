@@ -5,8 +5,6 @@ own rows. Otherwise rows are compared across sites, which needs sums by the time
 to that, or the times must be rounded to a *grid*. The *timeline* of all event times is then found before any fit.
 
 An evaluation *overflows* if a hazard is too large or small for a float, and its step is then halved.
-
-The *view* has the formula and the results of earlier rounds. A *design* lists the columns of one fit.
 """
 
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,8 @@ The mean time and the mean offset later keep the fit's numbers small. The *flags
 curves and warnings. Above all, they tell whether events *recur*: with ``Surv(start, stop, event)``, a patient may have
 the rows (0, 5] with an event and (5, 9] after it, and a Kaplan-Meier curve would then be wrong.
 
-The *frame* has a site's analysed rows. ``by`` is the column whose groups get a curve each, and the *grid* is the step
-to which ``timeGrid`` rounds times. An *offset* is a term of the formula whose coefficient is fixed at 1.
+``by`` is the column whose groups get a curve each, and the *grid* is the step to which ``timeGrid`` rounds times. An
+*offset* is a term of the formula whose coefficient is fixed at 1.
 
 `ask` names the sums, each site computes its part in `contribute`, and the aggregator passes the totals to `update`. Its
 result is the task's *memory*, which later rounds read; `DONE` in it ends the task.
