@@ -7,6 +7,7 @@ from typing_extensions import override
 
 from fedjob._api.display import bullets, cell_text, shortened_rows, table
 from fedjob._errors import UsageError
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import printable
 
@@ -53,8 +54,7 @@ class Records(list[dict[str, Any]], Generic[Details]):
             [*map(cell_text, columns)],
             *([cell_text(row.get(name)) for name in columns] for row in shortened_rows(self)),
         ]
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if self else ["no records"]
+        lines = aligned(rows) if self else ["no records"]
         return "\n".join([*lines, *map(printable, self.notes)])
 
     def _repr_html_(self) -> str:

@@ -17,6 +17,7 @@ from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest
 from fedjob_operator._adapters.kube.documents import JOBS
 from fedjob_operator._api.types import Document
+from fedjob_protocol._storage.text_table import aligned
 
 AS_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 """Media type for the columns of ``kubectl get``."""
@@ -81,9 +82,8 @@ def show_jobs(cluster: Cluster, *, everywhere: bool) -> None:
         rows.append([row["object"]["metadata"]["namespace"], *cells])
     if not everywhere:
         rows = [row[1:] for row in rows]  # without the namespace
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        say("   ".join(map(str.ljust, row, widths)).rstrip())
+    for line in aligned(rows, gap=3):
+        say(line)
 
 
 def examine(cluster: Cluster, *, is_strict: bool = False) -> int:

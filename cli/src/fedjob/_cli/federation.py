@@ -23,6 +23,7 @@ from fedjob._federation.overview import column_rows, job_lines, next_steps, site
 from fedjob._federation.project_overview import project_lines, researcher_lines
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.wire import printable
 
 
@@ -84,8 +85,7 @@ def _table(rows: Sequence[Mapping[str, Any]]) -> list[str]:
         return []
     cells = [[heading.upper() for heading in rows[0]]]
     cells += [[_cell(value) for value in row.values()] for row in rows]
-    widths = [min(max(map(len, column)), 40) for column in zip(*cells, strict=True)]
-    return ["", *("   ".join(map(str.ljust, row, widths)).rstrip() for row in cells)]
+    return ["", *aligned(cells, gap=3, max_width=40)]
 
 
 def _cell(value: object) -> str:

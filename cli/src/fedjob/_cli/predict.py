@@ -23,6 +23,7 @@ from fedjob._results.report_prediction import job_predictions
 from fedjob._results.source import Source, results_of
 from fedjob._results.workload import export_of
 from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table, write_csv
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.wire import printable
 
 TITLE_LENGTH: Final = 80
@@ -92,8 +93,7 @@ def _show_columns(predicted: PredictedColumns, *, as_csv: bool) -> None:
         write_csv(predicted.lines(), sys.stdout)
         return
     rows = [[f"{cell:.6g}" if isinstance(cell, float) else str(cell) for cell in line] for line in predicted.lines()]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    answer(predicted._asdict(), *(printable("  ".join(map(str.ljust, row, widths))).rstrip() for row in rows))
+    answer(predicted._asdict(), *(printable(line).rstrip() for line in aligned(rows)))
 
 
 def _show(reply: dict[str, Any], names: Mapping[str, str]) -> None:

@@ -6,6 +6,7 @@ The web page shows the same cells with `cell_text`. The algorithm alone decides 
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.algorithms import Curve, Result, Table, Text
 
 MAX_PRINTED_ROWS: Final = 40
@@ -27,7 +28,7 @@ def result_lines(results: Sequence[Result]) -> Iterator[str]:
     for result in results:
         if isinstance(result, Table):
             rows = [[cell_text(cell) for cell in row] for row in result.rows]
-            lines = aligned([result.columns, *rows])
+            lines = aligned([result.columns, *rows], text_columns=1)
         elif isinstance(result, Curve):
             lines = [_line_summary(name, points) for name, points in result.lines.items()]
         elif isinstance(result, Text):
@@ -44,17 +45,6 @@ def indented(lines: Sequence[str]) -> Iterator[str]:
         yield f"  {line}"
     if len(lines) > MAX_PRINTED_ROWS:
         yield f"  and {len(lines) - MAX_PRINTED_ROWS} more lines in the report"
-
-
-def aligned(rows: Sequence[Sequence[str]], text_columns: int = 1) -> list[str]:
-    """Return a table as lines, with the first ``text_columns`` aligned to the left and the others to the right."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = []
-    for row in rows:
-        cells = [cell.rjust(width) for cell, width in zip(row, widths, strict=True)]
-        cells[:text_columns] = map(str.ljust, row[:text_columns], widths)
-        lines.append("  ".join(cells).rstrip())
-    return lines
 
 
 def _line_summary(name: str, points: Sequence[tuple[float, float]]) -> str:

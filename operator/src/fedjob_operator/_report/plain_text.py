@@ -2,10 +2,11 @@
 
 from collections.abc import Sequence
 
-from fedjob_operator._report.algorithm_results import aligned, indented, result_lines
+from fedjob_operator._report.algorithm_results import indented, result_lines
 from fedjob_operator._report.document import CRUDE_LEGEND, Report
 from fedjob_operator._report.numerals import effect_text, p_text
 from fedjob_operator._report.workload import author_of
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.wire import printable
 
 
@@ -45,5 +46,5 @@ def _coefficient_lines(report: Report) -> list[str]:
         ratio = None
     header = ("term", f"{ratio or 'coefficient'} (95 % CI)", "p")
     rows = [(report.printed_term(term), effect_text(term, ratio), p_text(term.p)) for term in terms]
-    table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows])]
+    table = [line.replace("\N{MINUS SIGN}", "-") for line in aligned([header, *rows], text_columns=1)]
     return list(indented(table))

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, Self
 from fedjob_client._baseline.kept import KeptRound
 from fedjob_protocol._records.baseline_verdict import LOST, Finding, caveats, verdict
 from fedjob_protocol._records.local_baseline import Baseline, ComparedMetric, Confusions, Interval, Rocs
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_protocol.wire import Answer
 
 MAX_SHOWN_ROUNDS: Final = 20
@@ -138,9 +139,8 @@ def as_lines(comparison: Comparison) -> Iterator[str]:
         yield comparison.warning
     yield f"Federated model: {comparison.digest}"
     for title, rows in (*figure_tables(comparison), *curve_tables(comparison)):
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         yield from ("", title)
-        yield from ("  " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+        yield from (f"  {line}" for line in aligned(rows))
     if comparison.metrics:
         for line in comparison.caveats:
             yield from ("", line)

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 
-from fedjob_operator._report.algorithm_results import aligned, indented
+from fedjob_operator._report.algorithm_results import indented
+from fedjob_protocol._storage.text_table import aligned
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Remark, TextTable
 
