@@ -74,7 +74,7 @@ async def running():
 
 @pytest.mark.parametrize("held", [0, 1], ids=["streamed", "whole"])
 async def test_only_the_registration_gets_the_token_and_no_request_keeps_the_pass(held, monkeypatch):
-    monkeypatch.setattr("fedjob_aggregator._http.passing.MAX_HELD", held)
+    monkeypatch.setattr("fedjob_aggregator._http.proxy.MAX_HELD", held)
     async with running() as hub:
         for method, path, body in (("POST", "/clients", b"{}"), ("PUT", "/v1/rounds/1/masked/0", b"12345" * 190_000)):
             status, _ = await hub.ask(
@@ -135,7 +135,7 @@ async def test_the_aggregator_sees_the_end_of_a_member_s_connection(sent, announ
 
 
 async def test_a_whole_upload_may_wait_for_longer_than_a_piece(monkeypatch):
-    monkeypatch.setattr("fedjob_aggregator._http.passing.PIECE_SECONDS", 1.0)
+    monkeypatch.setattr("fedjob_aggregator._http.proxy.PIECE_SECONDS", 1.0)
     async with running() as hub:
         upload = await hub.held(bytes(300_000))
         status, text = await hub.ask("PUT", "/jobs/one/v1/rounds/1/updates/0", bytes(300_000), Fedjob_Piece="0")

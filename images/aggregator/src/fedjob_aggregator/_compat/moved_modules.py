@@ -24,6 +24,7 @@ SPLIT: Final[dict[str, list[str]]] = {
 """The modules that still exist, each with those that have taken over some of its names."""
 
 MOVED: Final[dict[str, list[str]]] = {
+    "._http.passing": ["._http.proxy"],
     ".aggregation": ["._aggregation"],
     ".aggregation.accumulator": ["._aggregation.accumulator"],
     ".aggregation.budget": ["._aggregation.budget"],

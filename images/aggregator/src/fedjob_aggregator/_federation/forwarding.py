@@ -20,8 +20,7 @@ import aiohttp
 from starlette.requests import Request
 from starlette.types import Message, Receive, Scope, Send
 
-from fedjob_aggregator._http.passing import SILENCE_SECONDS, Upstreams
-from fedjob_aggregator._http.proxy import Forwarded
+from fedjob_aggregator._http.proxy import SILENCE_SECONDS, Forwarded, Upstreams
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._federation.routes import MEMBERS_ROOT, SITE_HEADER

@@ -11,8 +11,7 @@ from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from fedjob_aggregator._http.passing import Upstreams
-from fedjob_aggregator._http.proxy import Forwarded, kept_headers
+from fedjob_aggregator._http.proxy import Forwarded, Upstreams, kept_headers
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import PEER_HEADER, REGISTER_PATH, TOKEN_HEADER
 from fedjob_protocol._http.application import problem
