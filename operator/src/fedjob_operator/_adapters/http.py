@@ -14,6 +14,7 @@ from contextlib import nullcontext
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from http import HTTPStatus
+from io import BytesIO
 from typing import Any, Final
 
 import aiohttp
@@ -116,7 +117,7 @@ class HttpPrograms:
             status, raw, headers = await self._send(action, request)
         where = f"{request.method} {action.pod.url}{request.path}"
         if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise _explained(action, _error(where, status, raw))
+            raise _explained(action, status_error(where, status, raw))
         try:
             check_protocol(headers.get(routes.PROTOCOL_HEADER))
             answer = request.answer.model_validate_json(raw)
@@ -139,32 +140,13 @@ class HttpPrograms:
     async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
         """Return status, body and headers of the answer."""
         url = f"{action.pod.url}{request.path}"
-        # Not compressed: a small answer could unpack to a large one.
-        headers = {
-            "Accept-Encoding": "identity",
-            routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
-            routes.TOKEN_HEADER: credential(self.job_key, action.holder),
-        }
-        data = None
-        if request.body is not None:
-            data = request.body.model_dump_json(by_alias=True).encode()
-            headers["Content-Type"] = "application/json"
-        # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
+        token = credential(self.job_key, action.holder)
+        body = None if request.body is None else request.body.model_dump_json(by_alias=True)
         try:
-            # No redirects: they would carry the credential elsewhere.
-            async with (
-                asyncio.timeout(request.wait + ANSWER_SECONDS),
-                self.session.request(
-                    request.method,
-                    **self._target(url),
-                    data=data,
-                    headers=headers,
-                    timeout=timeout,
-                    allow_redirects=False,
-                ) as response,
-            ):
-                return response.status, await _read(response, _max_bytes(request)), response.headers
+            target = self._target(url)
+            return await send_request(
+                self.session, request.method, target, token, body=body, wait=request.wait, most=_max_bytes(request)
+            )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
 
@@ -263,6 +245,42 @@ def _long_poll(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
     return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
 
 
+async def send_request(
+    session: aiohttp.ClientSession,
+    method: str,
+    target: Mapping[str, Any],
+    token: str,
+    *,
+    body: str | bytes | None,
+    wait: float,
+    most: int,
+) -> tuple[int, bytes, Mapping[str, str]]:
+    """Return status, body and headers of an answer of at most ``most`` bytes. ``target`` comes from `verified`.
+
+    A body that is text is sent as JSON. ``wait`` is the time that the peer may take in addition to `ANSWER_SECONDS`.
+    """
+    headers = {
+        "Accept-Encoding": "identity",  # a small answer could unpack to a large one
+        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+        routes.TOKEN_HEADER: token,
+    }
+    data: bytes | BytesIO | None = None
+    if isinstance(body, str):
+        headers["Content-Type"] = "application/json"
+        data = body.encode()
+    elif body:
+        headers["Content-Type"] = "application/octet-stream"
+        data = BytesIO(body)  # aiohttp sends a stream in pieces, without blocking the event loop
+    # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
+    timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
+    # No redirects: they would carry the credential elsewhere.
+    async with (
+        asyncio.timeout(wait + ANSWER_SECONDS),
+        session.request(method, **target, data=data, headers=headers, timeout=timeout, allow_redirects=False) as answer,
+    ):
+        return answer.status, await _read(answer, most), answer.headers
+
+
 async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
     """Read a body of limited size."""
     encoding = response.headers.get("Content-Encoding", "identity")
@@ -292,7 +310,8 @@ def _explained(action: Call, error: CallError) -> CallError:
     return CallError(f"{Reason.REFUSED_BY_SITE}: {problem}", code=ErrorCode.BAD_REQUEST)
 
 
-def _error(where: str, status: int, raw: bytes) -> CallError:
+def status_error(where: str, status: int, raw: bytes) -> CallError:
+    """Return the error for an answer that is not successful."""
     try:
         problem = ProblemDetails.model_validate_json(raw)
     except ValidationError:

@@ -15,14 +15,13 @@ from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from http import HTTPStatus
-from io import BytesIO
 from typing import Final, TypeVar
 from urllib.parse import urlencode
 
 import aiohttp
 from pydantic import ValidationError
 
-from fedjob_operator._adapters.http import ANSWER_SECONDS, CONNECT_SECONDS, MAX_ANSWER_BYTES, _error, _read
+from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, send_request, status_error
 from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.key_ids import has_ed25519
@@ -205,42 +204,16 @@ async def call_peer(
     wait: float = 0,
     most: int = MAX_ANSWER_BYTES,
 ) -> bytes:
-    """Send a request to a hub or an aggregator, and return its answer of at most ``most`` bytes.
-
-    A body that is text is sent as JSON. ``wait`` is the time that the peer may take in addition to the usual limit.
-    """
+    """Return the body of a successful answer of a hub or an aggregator; see `send_request`."""
     url = peer.url + path
     where = f"{method} {url.partition('?')[0]}"
-    headers = {
-        "Accept-Encoding": "identity",
-        "Content-Type": "application/json" if isinstance(body, str) else "application/octet-stream",
-        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
-        routes.TOKEN_HEADER: peer.token,
-    }
-    data: bytes | BytesIO | None
-    if isinstance(body, str):
-        data = body.encode()
-    elif body:
-        data = BytesIO(body)  # aiohttp sends a stream in pieces, without blocking the event loop
-    else:
-        data = body
     try:
-        async with (
-            asyncio.timeout(wait + ANSWER_SECONDS),
-            session.request(
-                method,
-                **(verified(via(url)) if via else verified(url, peer.authority)),
-                data=data,
-                headers=headers,
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
-                allow_redirects=False,
-            ) as response,
-        ):
-            raw = await _read(response, most)
+        target = verified(via(url)) if via else verified(url, peer.authority)
+        status, raw, _ = await send_request(session, method, target, peer.token, body=body, wait=wait, most=most)
     except (aiohttp.ClientError, OSError, TlsError) as error:
         raise CallError(f"{where}: {type(error).__name__}: {error}") from error
-    if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-        raise _error(where, response.status, raw)
+    if status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise status_error(where, status, raw)
     return raw
 
 
