@@ -9,11 +9,12 @@ This module imports little, so that a command can use `started_early` before its
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import Any, TypeVar
 
-from fedjob._errors import ProgramError
+from fedjob._errors import DataError, ProgramError
 from fedjob._observer import observer
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.system import IS_UNIX, UTF8_STREAMS
@@ -27,6 +28,7 @@ BASE_SECONDS = 6 * 3600.0
 SURVEY = "fedjob_client._checks.survey_program"
 """The module that reads the files of all sites, for a draft or for ``fedjob survey``."""
 
+_Answer = TypeVar("_Answer")
 _waiting: dict[tuple[str, ...], subprocess.Popen[str]] = {}
 """The processes of `started_early` that have no input yet, by their folder and command."""
 
@@ -73,6 +75,17 @@ def run_module(
     error_lines = errors.strip().splitlines()
     error = error_lines[-1] if error_lines else f"{task} ended with exit code {process.returncode}"
     return subprocess.CompletedProcess(command, process.returncode, output, error)
+
+
+def ask_module(module: str, parse: Callable[[str], _Answer], *, task: str, **options: Any) -> _Answer:
+    """Return the JSON that a reader of data prints, or raise `DataError`. The options are those of `run_module`."""
+    process = run_module(module, task=task, **options)
+    if process.returncode:
+        raise DataError(process.stderr)
+    try:
+        return parse(process.stdout)
+    except ValueError as error:
+        raise DataError(f"unexpected output while {task}: {process.stdout[:200]!r}") from error
 
 
 @contextmanager

@@ -8,10 +8,8 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from pydantic import ValidationError
-
-from fedjob._errors import DataError, UsageError
-from fedjob._local.processes import BASE_SECONDS, SURVEY, run_module
+from fedjob._errors import UsageError
+from fedjob._local.processes import BASE_SECONDS, SURVEY, ask_module
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob._manifest.workload import drafting_of
@@ -69,13 +67,7 @@ def _read_files(configs: Sequence[ClientConfig], folder: Path, *, fits: bool) ->
     else:
         task = f"reading the {data_set}"
         seconds = BASE_SECONDS  # it may have to download a pretrained model
-    process = run_module(SURVEY, folder=folder, task=task, text=text, seconds=seconds)
-    if process.returncode != 0:
-        raise DataError(process.stderr)
-    try:
-        return Rehearsal.model_validate_json(process.stdout)
-    except ValidationError as error:
-        raise DataError(f"unexpected output while {task}: {process.stdout[:200]!r}") from error
+    return ask_module(SURVEY, Rehearsal.model_validate_json, folder=folder, task=task, text=text, seconds=seconds)
 
 
 def _as_the_job_would_see(job: FederatedJob, rehearsal: Rehearsal) -> Rehearsal:

@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Final
 
 import numpy as np
-from pydantic import ValidationError
 
 from fedjob._errors import EXIT_USAGE, DataError, ManifestError, UsageError, file_errors
 from fedjob._local.data_paths import unmounted_claims
-from fedjob._local.processes import run_module
+from fedjob._local.processes import ask_module
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.trial import data_at_sites
 from fedjob_operator._api.resolve import federation_group
@@ -79,13 +78,8 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
         raise UsageError(problem)
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
-    process = run_module("fedjob_client._checks.shares", folder=home, task="reading the data", text=text)
-    if process.returncode != 0:
-        raise DataError(process.stderr)
-    try:
-        survey = Survey.model_validate_json(process.stdout)
-    except ValidationError as error:
-        raise DataError(f"unexpected output while reading the data: {process.stdout[:200]!r}") from error
+    module = "fedjob_client._checks.shares"
+    survey = ask_module(module, Survey.model_validate_json, folder=home, task="reading the data", text=text)
     return survey, unknown_groups
 
 

@@ -5,8 +5,6 @@ table, so they are for the site's own people. ``folder`` is one project's folder
 """
 
 import os
-import subprocess
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -26,6 +24,7 @@ from fedjob_client._datasets.cohort_state import (
     write_forgotten,
 )
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.reader_process import ask_reader
 from fedjob_client._policy.columns import rule_digests
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import DataError
@@ -126,14 +125,7 @@ def _in_child(order: CohortOrder) -> CohortOutcome:
 
 
 def _run_child(order: bytes) -> bytes:
-    command = [sys.executable, "-P", "-m", f"{__package__}.program"]
     try:
-        return subprocess.run(  # noqa: S603 - our module
-            command, input=order, env=os.environ | ONE_THREAD, capture_output=True, timeout=CHANGE_SECONDS, check=True
-        ).stdout
-    except subprocess.CalledProcessError as error:
-        _, _, last_line = error.stderr.decode(errors="replace").strip().rpartition("\n")
-        cause = f"its reader ended with code {error.returncode}: {last_line or 'check that there is enough memory'}"
-    except (OSError, subprocess.TimeoutExpired) as error:
-        cause = str(error)
-    raise DataError(f"the change of the cohort was interrupted: {cause}; try again")
+        return ask_reader(f"{__package__}.program", order, CHANGE_SECONDS, env=os.environ | ONE_THREAD)
+    except DataError as error:
+        raise DataError(f"the change of the cohort was interrupted: {error}; try again") from None

@@ -7,18 +7,18 @@ A column's *key* is its normalised name. ``minCell`` is the fewest patients who 
 named. A policy declares a column *ordinary* by listing it in ``numeric`` or ``categorical``, or as the outcome.
 """
 
-import subprocess
-import sys
 from collections.abc import Iterable
 from typing import Any, Final
 
 from pydantic import TypeAdapter
 
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.reader_process import ask_reader
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.columns import column_terms, listed_kinds
 from fedjob_client._policy.offers import CSV, declared_format, has_examples
 from fedjob_client._policy.policy import SitePolicy, query_of
+from fedjob_client.errors import DataError
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
 
@@ -143,13 +143,7 @@ def _is_readable(policy: SitePolicy, name: str) -> bool:
 
 def _in_child(queries: dict[str, FileQuery]) -> bytes:
     """Return the profiles as JSON. If the child process fails, each profile has that as its problem."""
-    command = [sys.executable, "-P", "-m", f"{__package__}.profiling"]
-    body = QUERIES.dump_json(queries)
     try:
-        return subprocess.run(command, input=body, capture_output=True, timeout=READING_SECONDS, check=True).stdout  # noqa: S603 - our module
-    except subprocess.CalledProcessError as error:
-        _, _, last_line = error.stderr.decode(errors="replace").strip().rpartition("\n")
-        cause = f"its reader ended with code {error.returncode}: {last_line or 'check that there is enough memory'}"
-    except (OSError, subprocess.TimeoutExpired) as error:
-        cause = str(error)
-    return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {cause}")))
+        return ask_reader(f"{__package__}.profiling", QUERIES.dump_json(queries), READING_SECONDS)
+    except DataError as error:
+        return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {error}")))
