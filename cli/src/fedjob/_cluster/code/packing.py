@@ -34,7 +34,7 @@ from fedjob._manifest.requirements import requirements_of
 from fedjob._observer import inform, option, warn
 from fedjob_operator._api.resolve import federation_group, runs_own_code, script_of, traits
 from fedjob_operator._api.spec import CodeSpec
-from fedjob_operator._api.types import dump
+from fedjob_operator._api.types import Document, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
@@ -86,6 +86,19 @@ class _Trainer:
         return any(module_paths(code, module) for module in self.entries)
 
 
+@dataclass(frozen=True, slots=True)
+class _Recipients:
+    """The programs that get a job's archive."""
+
+    trainers: list[_Trainer]
+    algorithm: list[str]
+    """The modules for the aggregator."""
+    chart_image: Image
+    has_sites: bool
+    is_fallback: bool
+    """The archive is only used where the image lacks the trainer."""
+
+
 def archive_for(
     cluster: Cluster, job: FederatedJob, code: Code, *, is_wanted: bool, include: tuple[str, ...]
 ) -> Archive | None:
@@ -96,64 +109,74 @@ def archive_for(
     Raises:
         UsageError: If the code cannot be sent, or the job is certain to fail for want of a module.
     """
-    trainers = list(_trainers(job))
     stated = job.spec.code or CodeSpec()
     if stated.config_map and stated.requirements and not (code.folder / stated.requirements).exists():
         return None  # the job has been submitted before, from another folder
     requirements = requirements_of(job, code)
-    algorithm = _for_aggregator(cluster, job, code, include, requirements)
-    for_sites = [*_for_sites(job, code).values()] if code.goes_to_sites else []
-    needs_chart_image = not all(trainer.has_image for trainer in trainers)
-    chart_image = default_image(cluster) if needs_chart_image else Image.CUSTOM
-    # No image has the classes of notebook cells, and all pods must run the same algorithm.
-    is_wanted = is_wanted or bool(code.modules or algorithm or for_sites)
-    sent = [*for_sites, *_recipients(trainers, code, stated, chart_image, is_wanted=is_wanted)]
-    if not sent and not algorithm and not stated.requirements:
+    recipients = _recipients(cluster, job, code, include, is_wanted=is_wanted)
+    if not recipients.trainers and not recipients.algorithm and not stated.requirements:
         return None
-    has_stock_name = any(trainer.stock_name for trainer in sent)
-    is_fallback = (chart_image is Image.UNKNOWN or has_stock_name) and not is_wanted
+
+    on_chart_image = [trainer for trainer in recipients.trainers if not trainer.has_image]
     try:
-        selection = _select(job, code, sent, include, algorithm)
-        content = _packed(selection, code)
+        needed = _select(job, code, recipients.trainers, include, recipients.algorithm)
+        content = _packed(needed, code)
     except UsageError as error:
-        would_lack_trainer = chart_image is Image.STOCK and not all(trainer.has_image for trainer in sent)
-        if not is_fallback or would_lack_trainer:
+        would_lack_trainer = recipients.chart_image is Image.STOCK and on_chart_image
+        if not recipients.is_fallback or would_lack_trainer:
             raise
         warn_unsent(error)
         return None
+
     # Only the imports of groups on the chart's image can be checked, so their files are selected separately.
-    on_chart_image = [trainer for trainer in sent if not trainer.has_image]
-    is_same_selection = on_chart_image == sent and not algorithm
-    checked = selection if is_same_selection else _select(job, code, on_chart_image, include)
+    is_same_selection = on_chart_image == recipients.trainers and not recipients.algorithm
+    checked = needed if is_same_selection else _select(job, code, on_chart_image, include)
     has_torch = "torch" in _libraries(checked, ImportCertainty.OPTIONAL) or _wants_torch(stated, requirements)
-    if has_torch and chart_image is Image.STOCK:
-        chart_image = default_image(cluster, has_torch=True)
-    _check_libraries(job, code, checked, chart_image, has_torch=has_torch)
-    _warn_without_torch(job, code, sent, include)
-    whole = selection
+    _check_libraries(cluster, job, code, checked, recipients.chart_image, has_torch=has_torch)
+    _warn_without_torch(job, code, recipients.trainers, include)
+
+    sent = needed
     # A claim can only be continued with the same archive, and earlier releases sent no tracked files.
     if digest_of(content) != continued_digest(cluster, job):
-        whole, content = _with_tracked(selection, content, code, has_sites=bool(for_sites))
-    _describe(whole, code, len(content), has_sites=bool(for_sites))
-    _warn_of_arguments(sent, whole, code)
-    if is_fallback:
-        whose = "group's" if has_stock_name else "chart's"
-        inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
-    groups = list(dict.fromkeys(trainer.group for trainer in sent))
-    fields = {
-        "groups": groups if for_sites else _without_sites(job, groups),
-        "torch": has_torch,
-        "fallback": is_fallback,
-    }
-    if stated.requirements:
-        fields["requirements"] = stated.requirements
-    if stated.groups and not stated.config_map:  # the user's choice, not that of an earlier submission
-        fields["groups"] = list(stated.groups)
-    has_state = job.spec.client_state is None and _keeps_state(job, groups, selection, code)
-    return Archive(content, sorted(whole.files), fields, has_state)
+        sent, content = _with_tracked(needed, content, code, has_sites=recipients.has_sites)
+    _describe(recipients, sent, code, len(content))
+
+    groups = list(dict.fromkeys(trainer.group for trainer in recipients.trainers))
+    fields = _code_fields(job, recipients, groups, has_torch=has_torch)
+    has_state = job.spec.client_state is None and _keeps_state(job, groups, needed, code)
+    return Archive(content, sorted(sent.files), fields, has_state)
 
 
 def _recipients(
+    cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...], *, is_wanted: bool
+) -> _Recipients:
+    """Choose the programs that get the archive, by the images that they will run."""
+    algorithm = _for_aggregator(cluster, job, code, include)
+    for_sites = [*_for_sites(job, code).values()] if code.goes_to_sites else []
+    in_pods = list(_trainers(job))
+    chart_image = Image.CUSTOM if all(trainer.has_image for trainer in in_pods) else default_image(cluster)
+    # No image has the classes of notebook cells, and all pods must run the same algorithm.
+    is_wanted = is_wanted or bool(code.modules or algorithm or for_sites)
+    trainers = [*for_sites, *_for_pods(in_pods, code, job.spec.code or CodeSpec(), chart_image, is_wanted=is_wanted)]
+    image_may_have_trainer = chart_image is Image.UNKNOWN or any(trainer.stock_name for trainer in trainers)
+    is_fallback = image_may_have_trainer and not is_wanted
+    return _Recipients(trainers, algorithm, chart_image, has_sites=bool(for_sites), is_fallback=is_fallback)
+
+
+def _code_fields(job: FederatedJob, recipients: _Recipients, groups: list[str], *, has_torch: bool) -> Document:
+    """Return the fields of ``spec.code``."""
+    stated = job.spec.code or CodeSpec()
+    if not recipients.has_sites:
+        groups = _without_sites(job, groups)
+    if stated.groups and not stated.config_map:  # the user's choice, not that of an earlier submission
+        groups = list(stated.groups)
+    fields: Document = {"groups": groups, "torch": has_torch, "fallback": recipients.is_fallback}
+    if stated.requirements:
+        fields["requirements"] = stated.requirements
+    return fields
+
+
+def _for_pods(
     trainers: list[_Trainer], code: Code, stated: CodeSpec, chart_image: Image, *, is_wanted: bool
 ) -> Iterator[_Trainer]:
     """Yield the trainers whose groups get the archive, and report the others."""
@@ -220,8 +243,8 @@ def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -
     except UsageError as error:
         raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
     selection, content = _with_tracked(selection, content, code, has_sites=True)
-    _describe(selection, code, len(content), has_sites=True)
-    _warn_of_arguments(trainers, selection, code)
+    recipients = _Recipients(trainers, algorithm=[], chart_image=Image.CUSTOM, has_sites=True, is_fallback=False)
+    _describe(recipients, selection, code, len(content))
     return content
 
 
@@ -257,9 +280,7 @@ def warn_unsent(error: FedjobError) -> None:
     warn(f"warning: no code is sent, so the job fails unless the group's or the chart's image has the trainer: {error}")
 
 
-def _for_aggregator(
-    cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...], requirements: tuple[Required, ...]
-) -> list[str]:
+def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...]) -> list[str]:
     """Return the algorithm's module if it is in the code; raise `UsageError` if the aggregator could not import it."""
     if (module := module_of(job.spec.strategy.name)) is None:
         return []
@@ -269,6 +290,7 @@ def _for_aggregator(
     if has_own_image or may_be_in_stored_code:
         return modules
     selection = _select(job, code, trainers=[], include=include, more=[module])
+    requirements = requirements_of(job, code)
     if missing := unlisted(lacking_in_aggregator(_libraries(selection, ImportCertainty.CERTAIN)), requirements):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
         if modules:
@@ -365,7 +387,11 @@ def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
     warn(f"warning: {problem}; the job fails unless the chart's image has it. {remedy}")
 
 
-def _check_libraries(job: FederatedJob, code: Code, selection: Selection, image: Image, *, has_torch: bool) -> None:
+def _check_libraries(
+    cluster: Cluster, job: FederatedJob, code: Code, selection: Selection, image: Image, *, has_torch: bool
+) -> None:
+    if has_torch and image is Image.STOCK:  # the chart has another image for PyTorch
+        image = default_image(cluster, has_torch=True)
     libraries = _libraries(selection, ImportCertainty.LIKELY)
     missing = unlisted(lacking(libraries, has_torch=has_torch), requirements_of(job, code))
     if image is Image.CUSTOM or not missing:
@@ -432,9 +458,10 @@ def _with_tracked(selection: Selection, content: bytes, code: Code, *, has_sites
     return selection, content
 
 
-def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = False) -> None:
+def _describe(recipients: _Recipients, selection: Selection, code: Code, size: int) -> None:
+    """Tell the user what is sent, and what is left out."""
     inform(f"packed from {code.folder} ({size:,} bytes): {', '.join(sorted(selection.files))}")
-    if has_sites:
+    if recipients.has_sites:
         inform("these files go to the sites, and run there once a person has approved them")
     if selection.missed:
         remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
@@ -442,3 +469,7 @@ def _describe(selection: Selection, code: Code, size: int, *, has_sites: bool = 
     for why in Why:
         if names := sorted(name for name, reason in selection.left_out.items() if reason is why):
             inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")
+    _warn_of_arguments(recipients.trainers, selection, code)
+    if recipients.is_fallback:
+        whose = "group's" if any(trainer.stock_name for trainer in recipients.trainers) else "chart's"
+        inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")
