@@ -1,11 +1,11 @@
-"""Put a site's audit log into words.
+"""Describe the entries of a site's audit log in sentences, for the steward's page.
 
 One analysis writes dozens of lines. `events` adds up the messages of each job, and `messages_of` lists them singly.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from fedjob_client._federation.sent_outputs import outputs_of
 from fedjob_client._policy.audit import ROW_COUNT, Entry
@@ -58,7 +58,7 @@ class LoggedEvent:
     masked_bytes: int = 0
     plain_bytes: int = 0
     plain_contents: set[str] = field(default_factory=set)
-    """What has left without masks, but has no sums of the rows. Its bytes are not counted."""
+    """The unmasked contents that are no sums of the rows. `plain_bytes` omits their size."""
     outputs: list[str] = field(default_factory=list)
     """The kinds of a study's sums that have left, in the words of the consent screen."""
     columns: set[str] = field(default_factory=set)
@@ -92,34 +92,35 @@ def events(entries: Iterable[Entry]) -> list[LoggedEvent]:
     found: dict[object, LoggedEvent] = {}
     for number, entry in enumerate(entries):
         if entry.job_uid is None or entry.standing or _is_by_person(entry):
-            found[number] = _single(entry)
+            found[number] = _event_of_line(entry)
             continue
-        # A job stands at its last message. At its first, its sums would seem to have left before its approval.
+        # Move the job to its latest message. Otherwise its sums would seem to have left before its approval.
         job = found.pop(entry.job_uid, None) or LoggedEvent(entry, "", is_job=True)
         found[entry.job_uid] = job
         job.add(entry)
         if entry.task == "join":
-            job.text = _study(entry)
+            job.text = _job_text(entry)
     return list(found.values())
 
 
 def messages_of(entries: Iterable[Entry], job_uid: str) -> list[LoggedEvent]:
     """Return an event for each line of a job, oldest first."""
-    return [_single(entry) for entry in entries if entry.job_uid == job_uid]
+    return [_event_of_line(entry) for entry in entries if entry.job_uid == job_uid]
 
 
-def _single(entry: Entry) -> LoggedEvent:
-    event = LoggedEvent(entry, _sentence(entry))
+def _event_of_line(entry: Entry) -> LoggedEvent:
+    event = LoggedEvent(entry, _line_text(entry))
     event.add(entry)
     return event
 
 
-def _study(entry: Entry) -> str:
+def _job_text(entry: Entry) -> str:
     study = (entry.analysis or {}).get("study")
     return f"An analysis that {study}" if study else f"A job with the model {entry.model}"
 
 
 def _plain_content(entry: Entry) -> str:
+    """Name the content of a message that has no sums of the rows; otherwise return an empty text."""
     if entry.task == "init" and entry.sent_bytes:
         return "the untrained model"
     return str((entry.privacy or {}).get("only", ""))
@@ -129,19 +130,16 @@ def _is_by_person(entry: Entry) -> bool:
     return entry.task == "decision" and "user" in (entry.analysis or {})
 
 
-def _sentence(entry: Entry) -> str:
+def _line_text(entry: Entry) -> str:
     details = (entry.analysis or {}) | (entry.told or {})
     if _is_by_person(entry):
-        return f"A person {_decision(entry)} (account {details['user']})"
+        return f"A person {_decision_of_person(entry)} (account {details['user']})"
     if entry.task == "decision" and "waitsFor" in details:
         return f"Told the hub what the training pod waits for: {details['waitsFor']}"
     if entry.standing:
         return f"Let it start under the standing approval {entry.standing}; runs left: {details.get('runsLeft')}"
     if entry.task == "decision":
-        verdict = str(details.get("verdict"))
-        answer = "the results have arrived" if details.get("hasResults") else _ANSWERS.get(verdict, verdict)
-        shares = ", and sent the rounded shares of missing values" if details.get("missing") else ""
-        return f"Told the hub that {answer}{shares}"
+        return f"Told the hub that {_answer_to_hub(details)}"
     if entry.task == "federation":
         event = str(details.get("event"))
         return _EVENTS.get(event, event.capitalize())
@@ -150,7 +148,13 @@ def _sentence(entry: Entry) -> str:
     return _TASKS.get(entry.task, entry.task)
 
 
-def _decision(entry: Entry) -> str:
+def _answer_to_hub(details: Mapping[str, Any]) -> str:
+    verdict = str(details.get("verdict"))
+    answer = "the results have arrived" if details.get("hasResults") else _ANSWERS.get(verdict, verdict)
+    return f"{answer}, and sent the rounded shares of missing values" if details.get("missing") else answer
+
+
+def _decision_of_person(entry: Entry) -> str:
     details = entry.analysis or {}
     is_approval = details.get("verdict") == Verdict.APPROVED
     if entry.standing and is_approval:

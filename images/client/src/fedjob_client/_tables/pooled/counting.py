@@ -214,11 +214,11 @@ class PooledCount:
 
     def _check_demands(self) -> None:
         if demand := self._unmet_demand():
-            may_pass_by_site = (
+            allows_retry_by_site = (
                 self._lacks_cover or demand.is_separable or demand.trial.may_be_at_one_site(demand.figure)
             )
             note = refusals.NO_COVER if self._lacks_cover and demand.refusal != refusals.PAUSED else ""
-            raise RuleError(demand.refusal + note, may_pass_by_site=may_pass_by_site)
+            raise RuleError(demand.refusal + note, allows_retry_by_site=allows_retry_by_site)
 
     def _accepted(self) -> Verdict:
         submission = self.submission

@@ -1,7 +1,7 @@
-"""The form in which the pooled rules talk to the other sites, and their result.
+"""The exchange of counts between the sites, and the verdict in which it ends.
 
-Every site runs the same generator. It yields its own counts, and is sent the totals of all sites, which the client adds
-under masks. Which counts are asked, and the verdict, follow from the totals alone. So all sites stay in step.
+Every site runs the same generator, a `Dialogue`. It yields its own counts, and receives their totals by secure
+aggregation. The next question and the verdict depend only on these totals, so all sites take the same branches.
 """
 
 from collections.abc import Generator, Hashable, Mapping
@@ -23,12 +23,13 @@ class Verdict:
     ledger: Ledger
     """The ledger that has to be stored before any sum leaves. A refusal leaves it unchanged."""
     refusal: str | None = None
-    """The cause and a way on. It names no count and no site."""
+    """The message for the researcher, with cause and remedy. It names no count and no site."""
     is_pooled: bool = True
+    """False if each site has judged the analysis on its own patients."""
     withheld: tuple[str, ...] = ()
     """The names of the optional figures that no site may send."""
     withholds_new: bool = False
-    """True if one of them has failed for the first time, which tells the researcher as much as a refusal."""
+    """True if a figure is withheld for the first time, which tells the researcher as much as a refusal."""
     is_paused: bool = False
     """True if the cause of the refusal is a change of the cohort, and not this analysis."""
     last_epoch: int | None = None
@@ -36,11 +37,14 @@ class Verdict:
 
 
 class RuleError(Exception):
-    """A rule has failed, at all sites alike. The message is the refusal."""
+    """A refusal, which all sites raise at the same step.
 
-    def __init__(self, message: str, *, may_pass_by_site: bool = False) -> None:
+    With ``allows_retry_by_site``, the analysis is still accepted if it passes at each site alone; see `by_site`.
+    """
+
+    def __init__(self, message: str, *, allows_retry_by_site: bool = False) -> None:
         super().__init__(message)
-        self.may_pass_by_site = may_pass_by_site
+        self.allows_retry_by_site = allows_retry_by_site
 
 
 def add_up(counts: Mapping[Hashable, int]) -> Dialogue[Counts]:

@@ -98,4 +98,4 @@ class FitCount:
                 raise RuleError(refusals.in_model(fit.name, refusals.dominated(spread.name)))
         for term in fit.terms:
             if any(0 < sites[self, column] < MIN_SITES for column in term.columns):
-                raise RuleError(refusals.in_model(fit.name, refusals.too_few_sites(term)), may_pass_by_site=True)
+                raise RuleError(refusals.in_model(fit.name, refusals.too_few_sites(term)), allows_retry_by_site=True)

@@ -83,7 +83,7 @@ def _on_its_route(ledger: Ledger, submission: Submission, rows: CohortRows, term
     try:
         return (yield from count.verdict())
     except RuleError as error:
-        if error.may_pass_by_site:
+        if error.allows_retry_by_site:
             with suppress(RuleError):  # the first refusal names the term
                 return (yield from judge_by_site(ledger, count.submission, rows, terms))
         raise
