@@ -11,7 +11,6 @@ algorithm say what it needs, such as all sites in every round; they are found by
 import copy
 import os
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self, Unpack, cast
 
@@ -134,7 +133,9 @@ def _refuse_fields(parameters: Mapping[str, Any], data: str) -> None:
         raise UsageError(f"{fields[0]} is a field of the job, not of its {data}; add .replace({fields[0]}=…)")
 
 
-def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[str, Any]) -> ExamplesRequest:
+def _examples_request(
+    data: str, paths: Any, base: StrPath, parameters: Mapping[str, Any], **fields: Any
+) -> ExamplesRequest:
     _refuse_fields(parameters, data)
     # A mapping or a DataFrame is kept whole and refused below; listing it would take its keys for paths.
     listed = [paths] if isinstance(paths, str | os.PathLike | Mapping) or hasattr(paths, "to_csv") else list(paths)
@@ -146,6 +147,7 @@ def _examples_request(data: str, paths: Any, base: StrPath, parameters: Mapping[
         base=base if isinstance(base, str) else str(local_path(base).absolute()),
         folder=Path.cwd(),
         parameters=merged({}, parameters, DATA_SETS[data]),
+        **fields,
     )
 
 
@@ -277,12 +279,8 @@ class Job:
             **parameters: `label`, `group` and the other [parameters](../training/data.md), also in
                 snake_case.
         """
-        request = _examples_request(IMAGES, images, base, parameters)
-        return cls._drafted(
-            draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)),
-            name,
-            local_baseline=local_baseline,
-        )
+        request = _examples_request(IMAGES, images, base, parameters, lora=lora, clients=clients, privacy=privacy)
+        return cls._drafted(draft_examples(request), name, local_baseline=local_baseline)
 
     @classmethod
     def from_texts(
@@ -311,12 +309,8 @@ class Job:
             **parameters: `text`, `label`, `group` and the other [parameters](../training/data.md),
                 also in snake_case. Without `label`, the job tunes a language model.
         """
-        request = _examples_request(TEXTS, texts, base, parameters)
-        return cls._drafted(
-            draft_examples(replace(request, lora=lora, clients=clients, privacy=privacy)),
-            name,
-            local_baseline=local_baseline,
-        )
+        request = _examples_request(TEXTS, texts, base, parameters, lora=lora, clients=clients, privacy=privacy)
+        return cls._drafted(draft_examples(request), name, local_baseline=local_baseline)
 
     @classmethod
     def _drafted(cls, draft: Draft, name: str, *, local_baseline: bool) -> Self:

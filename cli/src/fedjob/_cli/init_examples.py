@@ -5,7 +5,6 @@ comments. *Examples* are the images or texts; the *survey* is their comparison b
 pretrained model to fine-tune.
 """
 
-import re
 import shlex
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -13,10 +12,10 @@ from typing import Any, Final
 
 from fedjob._cli.init_federation import write_for_federation
 from fedjob._cli.init_tables import int_or_text, job_name
-from fedjob._cli.new_manifest import check_new_manifest, write_manifest
+from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
+from fedjob._errors import FedjobError, UsageError
 from fedjob._federation.draft import draft_for
 from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
@@ -28,6 +27,7 @@ from fedjob._results.survey import contents, findings
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 
 _COLUMN_OPTIONS: Final = ("text", "label", "group")
+_USAGES: Final = {rf"parameters\.{name}\b": f"--{name} COLUMN" for name in _COLUMN_OPTIONS}
 _FILE_OPTIONS: Final = (
     IMAGES,
     TEXTS,
@@ -67,19 +67,15 @@ def init_examples(
         clients=options["clients"],
         overrides=options["overrides"],
     )
-    try:
+    with errors_with_remedy(file, _USAGES):
         draft = draft_examples(request)
-    except FedjobError as error:
-        if error.exit_code == EXIT_USAGE:
-            raise
-        raise FedjobError(f"{error.message}\n{_remedy(file, error.message)}") from error
     survey = draft.rehearsal.survey
     facts = [*contents(survey), *findings(survey)]
     for line in facts:
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
-        raise FedjobError(_remedy(file, " ".join(survey.errors)))
+        raise FedjobError(remedy_for(file, " ".join(survey.errors), _USAGES))
     document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in draft.notes]
     above = [f"Fine-tuning on {data}. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`."]
@@ -150,9 +146,3 @@ def _example_base(options: Mapping[str, Any]) -> str:
     if options["label"]:
         return "distilbert/distilbert-base-uncased"
     return "HuggingFaceTB/SmolLM2-135M-Instruct"
-
-
-def _remedy(file: Path, problem: str) -> str:
-    """Return advice on the options that fix a problem, whose own text names only the fields of a manifest."""
-    usages = [f"--{name} COLUMN" for name in _COLUMN_OPTIONS if re.search(rf"parameters\.{name}\b", problem)]
-    return f"{file} was not written; set parameters with {' or '.join([*usages, '--set spec.data.parameters.NAME=…'])}"

@@ -7,18 +7,17 @@ comments. The *survey* compares the sites' tables; if it has errors, nothing is 
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob._cli.new_manifest import check_new_manifest, write_manifest
+from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cli.recode_hints import with_recode_hints
-from fedjob._errors import EXIT_USAGE, FedjobError, UsageError
+from fedjob._errors import FedjobError, UsageError
 from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.draft import draft_tables
 from fedjob._manifest.request import TablesRequest
@@ -60,7 +59,7 @@ def init_tables(
     if options.get("federation") is not None:
         _from_catalogue(file, request, options, cluster, force=force)
         return
-    with _errors_with_remedy(file):
+    with errors_with_remedy(file, _USAGES):
         draft = draft_tables(request)
     survey = draft.rehearsal.survey
     sites = [group["name"] for group in draft.document["spec"]["clientGroups"]]
@@ -68,7 +67,7 @@ def init_tables(
         say(line)
     if survey.errors:
         answer({"files": [], "errors": survey.errors})
-        raise FedjobError(_remedy(file, " ".join(survey.errors)))
+        raise FedjobError(remedy_for(file, " ".join(survey.errors), _USAGES))
     document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
     choices = [f"note: {choice}" for choice in draft.notes]
     above = ["A study of tables. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`.", *choices]
@@ -106,29 +105,13 @@ def _from_catalogue(
     if (project := options.get("project")) is not None:
         view = hub.project(project)
         check_takes_manifests(view.project)
-        with _errors_with_remedy(file):
+        with errors_with_remedy(file, _USAGES):
             draft = draft_in_project(name, view, request)
     else:
         offers = hub.offers()
-        with _errors_with_remedy(file):
+        with errors_with_remedy(file, _USAGES):
             draft = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
     write_for_federation(file, draft, name, cluster, local_baseline=options.get("local_baseline"), force=force)
-
-
-@contextmanager
-def _errors_with_remedy(file: Path) -> Iterator[None]:
-    try:
-        yield
-    except FedjobError as error:
-        if error.exit_code == EXIT_USAGE:
-            raise
-        raise FedjobError(f"{error.message}\n{_remedy(file, error.message)}") from error
-
-
-def _remedy(file: Path, problem: str) -> str:
-    """Return advice on the options that fix a problem, whose own text names only the fields of a manifest."""
-    usages = [usage for pattern, usage in _USAGES.items() if re.search(pattern, problem)]
-    return f"{file} was not written; set parameters with {' or '.join([*usages, '--set spec.data.parameters.NAME=…'])}"
 
 
 def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:

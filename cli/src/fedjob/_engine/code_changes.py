@@ -27,13 +27,13 @@ def with_code_digest(job: FederatedJob, code: Code, frozen: Collection[str] = ()
     """
     modules = own_modules(job)
     scripts = [command.script for command in scripts_of(job.spec).values()]
-    annotations = {name: text for name, text in job.metadata.annotations.items() if name != DIGEST_ANNOTATION}
+    digest = None
     with suppress(UsageError, OSError):  # without a digest, only the warning is lost
         files = _files(code, modules, scripts) if modules or scripts else {}
         sources = [files[name] for name in sorted(files) if name.endswith(".py") and name not in frozen]
         if sources:
-            annotations[DIGEST_ANNOTATION] = hashlib.sha256(b"\0".join(sources)).hexdigest()
-    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+            digest = hashlib.sha256(b"\0".join(sources)).hexdigest()
+    return job.with_annotation(DIGEST_ANNOTATION, digest)
 
 
 def _files(code: Code, modules: list[str], scripts: list[str]) -> Mapping[str, bytes]:

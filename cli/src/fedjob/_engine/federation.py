@@ -58,10 +58,7 @@ class HubLink:
 
     def noted_in(self, job: FederatedJob) -> FederatedJob:
         """Return a job that records the digest of the archive."""
-        annotations = {name: text for name, text in job.metadata.annotations.items() if name != SENT_ANNOTATION}
-        if self.archive:
-            annotations[SENT_ANNOTATION] = digest_of(self.archive)
-        return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+        return job.with_annotation(SENT_ANNOTATION, digest_of(self.archive) if self.archive else None)
 
     def store(self, run: RunFolder, import_path: str) -> str:
         """Keep the archive in a locked run, and return an import path on which its files come first."""

@@ -29,10 +29,7 @@ from fedjob_protocol._runtime.process import utc_now
 
 def with_certificate(job: FederatedJob, *, has_one: bool) -> FederatedJob:
     """Return a job that records whether its address has a certificate."""
-    annotations = {name: text for name, text in job.metadata.annotations.items() if name != CERTIFICATE_ANNOTATION}
-    if has_one:
-        annotations[CERTIFICATE_ANNOTATION] = "true"
-    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+    return job.with_annotation(CERTIFICATE_ANNOTATION, "true" if has_one else None)
 
 
 def note_lost_certificate(wanted: FederatedJob, folder: RunFolder) -> None:

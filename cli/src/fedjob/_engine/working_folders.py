@@ -25,8 +25,7 @@ def with_own_folders(job: FederatedJob) -> FederatedJob:
     """Return a new run's job, which records that each client has its own folder."""
     if not _has_own_code(job):
         return job
-    annotations = {**job.metadata.annotations, ANNOTATION: "own"}
-    return job.model_copy(update={"metadata": job.metadata.model_copy(update={"annotations": annotations})})
+    return job.with_annotation(ANNOTATION, "own")
 
 
 @contextmanager

@@ -8,8 +8,6 @@ from collections import defaultdict
 from dataclasses import dataclass
 from functools import cache
 from http import HTTPStatus
-from importlib.resources import files
-from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from typing_extensions import override
@@ -23,8 +21,6 @@ from fedjob_protocol._federation.catalogue import Catalogue, OfferedColumn, Offe
 from fedjob_protocol._federation.obstacles import obstacle_of, project_obstacles
 from fedjob_protocol._http.loopback import LoopbackServer
 from fedjob_protocol._tables.keys import name_key
-
-FILES: Final = {"page.css": "text/css", "federation.js": "text/javascript"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +54,8 @@ class _Handler(PageHandler):
                     status = HTTPStatus.BAD_GATEWAY
                     page = _template().render(view=None, problem=str(error))
                 self._send(status, "text/html", page.encode())
-            case "GET", name if name in FILES:
-                self._send(HTTPStatus.OK, FILES[name], files(__package__).joinpath(name).read_bytes())
+            case "GET", ("page.css" | "federation.js") as name:
+                self._send_file(name)
             case _:
                 self._send(HTTPStatus.NOT_FOUND, "text/plain", b"there is no such page\n")
 

@@ -7,9 +7,7 @@ also reaches a local run here. The base classes have already checked the secret 
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from http import HTTPStatus
-from importlib.resources import files
-from types import MappingProxyType
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
@@ -20,11 +18,6 @@ from fedjob_protocol._http.loopback import LoopbackServer
 
 if TYPE_CHECKING:
     from fedjob._page.data import JobPage
-
-FILES: Final = MappingProxyType(
-    {"": ("index.html", "text/html"), "page.js": ("page.js", "text/javascript"), "page.css": ("page.css", "text/css")}
-)
-"""Files of the page, with their media types."""
 
 
 class PageServer(LoopbackServer):
@@ -56,9 +49,8 @@ class _Handler(PageHandler):
     def _route(self, path: list[str], query: dict[str, str]) -> None:
         jobs = self.server.jobs
         match self.command, *path:
-            case "GET", name if name in FILES:
-                file, kind = FILES[name]
-                self._send(HTTPStatus.OK, kind, files(__package__).joinpath(file).read_bytes())
+            case "GET", ("" | "page.js" | "page.css") as file:
+                self._send_file(file or "index.html")
             case "GET", "jobs":
                 self._send_json({"jobs": len(jobs)})
             case "GET", "jobs", number if number in jobs:

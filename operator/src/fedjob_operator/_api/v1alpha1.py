@@ -97,6 +97,13 @@ class FederatedJob(Message):
         copy.model_post_init(None)
         return copy
 
+    def with_annotation(self, name: str, text: str | None) -> Self:
+        """Return a copy in which an annotation has this text, or is removed."""
+        annotations = {other: value for other, value in self.metadata.annotations.items() if other != name}
+        if text is not None:
+            annotations[name] = text
+        return self.model_copy(update={"metadata": self.metadata.model_copy(update={"annotations": annotations})})
+
     @property
     def training_uid(self) -> str:
         """Unique id by which programs and stored rounds know the job: that of the first job on its volume."""

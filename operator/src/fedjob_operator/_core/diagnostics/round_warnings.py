@@ -5,13 +5,13 @@ setting that was never read, data or code that have changed. After each committe
 into messages for the status, each with its remedy.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from fedjob_operator._api.resolve import evaluation_modes, has_flower_app, learning_rate, num_clients, takes_mean
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_title, groups_of, needs_evaluator, site_name
+from fedjob_operator._core.state.clients import client_titles, groups_of, needs_evaluator, site_name
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._records.provenance import MAX_LISTED, Discrepancy
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
@@ -67,10 +67,6 @@ def _has_custom_trainer(job: FederatedJob, client: int) -> bool:
     return any(group.trainer for entry, group in groups_of(job) if entry.first <= client < entry.first + entry.count)
 
 
-def _client_names(job: FederatedJob, clients: Iterable[int]) -> str:
-    return shortened([client_title(job, client) for client in clients], MAX_NAMED)
-
-
 def _has_server_app(job: FederatedJob) -> bool:
     """Return whether a running ServerApp of Flower sends the settings, and combines the metrics."""
     # Only a job that a ServerApp has started has the parameter `stage`: its number among the jobs of that app.
@@ -88,7 +84,7 @@ def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:
     if not zero_updates:
         return None
     clients = [update.client for update in zero_updates]
-    whose = "all clients together" if record.is_zero_total else _client_names(job, clients)
+    whose = "all clients together" if record.is_zero_total else client_titles(job, clients)
     return (
         f"the update of {whose} in round {record.round} is all zeros; unless the model has converged, check that the "
         "loop runs in every round, and that its optimizer has the shared parameters and a learning rate above 0"
@@ -115,7 +111,7 @@ def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
     settings = ", ".join(setting for setting, _ in ignored)
     sources = ", ".join(dict.fromkeys(source for _, source in ignored))
     return (
-        f"the trainer of {_client_names(job, clients)} did not read {settings} in round "
+        f"the trainer of {client_titles(job, clients)} did not read {settings} in round "
         f"{record.round}, so that had no effect; use {sources} in the trainer, or remove it from the manifest"
     )
 
@@ -132,7 +128,7 @@ def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None
         return None
     return (
         f"the mean of the metrics is not weighted by examples, since their number is not known at "
-        f"{_client_names(job, clients)}; set self.num_test_examples in the trainer's evaluate"
+        f"{client_titles(job, clients)}; set self.num_test_examples in the trainer's evaluate"
     )
 
 

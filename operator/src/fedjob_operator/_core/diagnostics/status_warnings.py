@@ -19,7 +19,7 @@ from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, roun
 from fedjob_operator._core.diagnostics.scripts import script_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.client_state import state_warnings
-from fedjob_operator._core.state.clients import client_title
+from fedjob_operator._core.state.clients import client_title, client_titles
 from fedjob_operator._core.state.sites import site_warnings
 from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_protocol._codes.errors import shortened
@@ -89,7 +89,7 @@ def _weight_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
         yield "MetricWeightLimited", f"in the mean of the metrics, {message}"
     empty_clients = [contributor.client for contributor in record.contributors if not contributor.examples]
     if record.round and empty_clients and not status_rules_of(job.spec).warns_of_empty_clients:
-        cause = f"no training examples at {_client_names(job, empty_clients)}, so the weight is 0"
+        cause = f"no training examples at {client_titles(job, empty_clients)}, so the weight is 0"
         yield "NoExamples", f"{cause}; check the data and batchSize"
 
 
@@ -150,7 +150,7 @@ def _silence_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[
     if not absent or record.round == 0:
         return
     if lacking := sorted(absent - {contributor.client for contributor in record.contributors}):
-        cause = f"round {record.round} went on without {_client_names(job, lacking)}, which gave no sign of life"
+        cause = f"round {record.round} went on without {client_titles(job, lacking)}, which gave no sign of life"
         effect = "so may later rounds, and the model may differ from that of an undisturbed job"
         yield "ClientLeftOut", f"{cause}; {effect}"
 
@@ -162,7 +162,7 @@ def _notice_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
             continue
         clients = [contributor.client for contributor in record.contributors if notice in (contributor.notices or ())]
         if clients:
-            yield notice.value, message.format(_client_names(job, clients))
+            yield notice.value, message.format(client_titles(job, clients))
 
 
 def _partial_metrics(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
@@ -177,16 +177,12 @@ def _partial_metrics(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[s
                 lacking.setdefault(name, []).append(evaluation.client)
     if lacking:
         names = shortened([name[:MAX_METRIC_NAME] for name in sorted(lacking)], MAX_NAMED)
-        clients = _client_names(job, sorted(set().union(*lacking.values())))
+        clients = client_titles(job, sorted(set().union(*lacking.values())))
         cause = f"the evaluation of round {record.round} gave no finite {names} at {clients}"
         yield (
             "MetricNotFinite",
             f"{cause}, so the job's value describes only the other clients; check the held-out data",
         )
-
-
-def _client_names(job: FederatedJob, clients: Sequence[int]) -> str:
-    return shortened([client_title(job, client) for client in clients], MAX_NAMED)
 
 
 def non_finite_loss(

@@ -8,12 +8,10 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_title
-from fedjob_protocol._codes.errors import shortened
+from fedjob_operator._core.state.clients import client_titles
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import FailedClient
 
-MAX_NAMED: Final = 3
 MAX_CAUSE: Final = 500
 """Length to which a client's message is cut, so that there is room for the remedy."""
 REMEDIES: Final[Mapping[str, str]] = {
@@ -31,7 +29,7 @@ def given_up(job: FederatedJob, failures: Iterable[FailedClient]) -> str | None:
     if not transfers:
         return None
     transfers.sort(key=lambda failure: (failure.client, failure.message))
-    names = shortened([client_title(job, failure.client) for failure in transfers], MAX_NAMED)
+    names = client_titles(job, (failure.client for failure in transfers))
     return with_remedy(f"{names}: {Reason.TRANSFER_FAILED}: {transfers[0].message}")
 
 

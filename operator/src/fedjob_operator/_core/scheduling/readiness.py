@@ -10,7 +10,7 @@ from fedjob_operator._api.types import ConditionType
 from fedjob_operator._core.scheduling.gpu_use import with_gpu_use
 from fedjob_operator._core.scheduling.leadership import leadership_condition, with_standbys
 from fedjob_operator._core.state.actions import ReadState
-from fedjob_operator._core.state.clients import client_title
+from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.conditions import (
     aggregator_status,
     missing_clients,
@@ -22,7 +22,7 @@ from fedjob_operator._core.state.conditions import (
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.gpus import clients_on_cpu, count_gpus, missing_gpus
 from fedjob_operator._core.state.observed import PodPhase, PodRole
-from fedjob_protocol._codes.errors import ErrorCode, shortened
+from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 
 
@@ -76,7 +76,7 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
         return is_enough, reason, "; ".join(parts)
     contested = [index for index, member in sorted((context.seen.members or {}).items()) if member.is_contested]
     if contested:
-        names = shortened([client_title(context.job, index) for index in contested], 3)
+        names = client_titles(context.job, contested)
         return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
     if cpu_message := clients_on_cpu(context):
         return True, Reason.GPU_UNAVAILABLE, f"{counted}; {cpu_message}"

@@ -12,12 +12,10 @@ from fedjob_operator._api.resolve import is_secure, scripts_of, traits
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_group, client_title
-from fedjob_protocol._codes.errors import shortened
+from fedjob_operator._core.state.clients import client_group, client_titles
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 
-MAX_NAMED: Final = 3
 FOR_PODS: Final = "set spec.clientState.persistent to true"
 FOR_MEMBERS: Final = "start external clients with a --state-dir that lasts"
 STATE_VOLUME: Final = "fedjob-state"
@@ -64,9 +62,6 @@ def _can_provision(spec: FederatedJobSpec) -> bool:
 def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield reason and message of each warning about the state of a round's clients."""
 
-    def named(clients: Sequence[int]) -> str:
-        return shortened([client_title(job, client) for client in clients], MAX_NAMED)
-
     def with_notice(notice: Notice) -> list[int]:
         return [item.client for item in record.contributors if notice in (item.notices or ())]
 
@@ -84,13 +79,13 @@ def state_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
         yield "SealedUpdateNotKept", f"the clients have no claims, so {risk}, the job fails with SealBroken; {cure}"
     if unkept := with_notice(Notice.STATE_NOT_KEPT):
         risk = "has no lasting volume, so a new process starts without it, and the model may change"
-        yield Notice.STATE_NOT_KEPT.value, f"the state of {named(unkept)} {risk}; {remedy(unkept)}"
+        yield Notice.STATE_NOT_KEPT.value, f"the state of {client_titles(job, unkept)} {risk}; {remedy(unkept)}"
     if unstored := with_notice(Notice.STATE_NOT_STORABLE):
         risk = "cannot be stored, so a restart or a repeated round may change the model; the client's log has the cause"
         cure = "let the trainer inherit from Stateful, or raise spec.clientState.size if the volume is full"
-        yield Notice.STATE_NOT_STORABLE.value, f"the state of {named(unstored)} {risk}: {cure}"
+        yield Notice.STATE_NOT_STORABLE.value, f"the state of {client_titles(job, unstored)} {risk}: {cure}"
     if lost := record.lost_state:
-        loss = f"{named(lost)} trained round {record.round} without the state of earlier rounds"
+        loss = f"{client_titles(job, lost)} trained round {record.round} without the state of earlier rounds"
         if set(lost) & set(unkept):
             cure = remedy(lost)
         elif set(lost) & set(unstored):

@@ -5,7 +5,7 @@ starts itself, and the spec calls a group of members ``external``. A host is a p
 has the index of its first. The decision, the builder of pods and the command line all look these up here.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from fedjob_operator._api.resolve import evaluation_modes, group_capacity, group_size
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
@@ -13,6 +13,7 @@ from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.roles import PodRole
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.registration import ExternalGroup, ExternalGroups
 
 PodSlot = tuple[PodRole, int]
@@ -47,6 +48,11 @@ def site_name(job: FederatedJob, index: int) -> str:
 def client_title(job: FederatedJob, index: int) -> str:
     """Return the title of a client in messages: the name of its site, or its index."""
     return own_name(job, index) or f"client {index}"
+
+
+def client_titles(job: FederatedJob, indices: Iterable[int]) -> str:
+    """Return the titles of the first three clients, and how many more there are."""
+    return shortened([client_title(job, index) for index in indices], most=3)
 
 
 def indexed_title(job: FederatedJob, index: int) -> str:

@@ -15,18 +15,16 @@ from typing import Final
 from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, JobWarning, PrivacyStatus
-from fedjob_operator._core.state.clients import client_title, groups_of
+from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.steps.divergence import last_non_finite_loss
 from fedjob_operator._core.steps.hosts import announced
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.accountant import noise_for, record_steps, rounded_up, spent, trainings_within
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 
-MAX_NAMED: Final = 3
 RESTARTED: Final = "BudgetRestarted"
 RESTART_WARNING: Final = (
     "the privacy budget starts anew and does not cover the model of spec.model.initFrom; if that was trained on the "
@@ -105,7 +103,7 @@ def after_refusal(context: Context, failures: Iterable[FailedClient]) -> Step | 
         return None
     status = context.status
     committed = context.status.rounds.committed
-    names = shortened([client_title(context.job, failure.client) for failure in refusals], MAX_NAMED)
+    names = client_titles(context.job, (failure.client for failure in refusals))
     message = f"no budget for round {max(committed + 1, 1)} at {names}: {refusals[0].message}"
     privacy = (status.privacy or PrivacyStatus()).model_copy(update={"is_exhausted": True})
     status = status.model_copy(update={"privacy": privacy})

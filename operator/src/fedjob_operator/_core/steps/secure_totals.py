@@ -16,10 +16,9 @@ from functools import lru_cache, reduce
 
 from fedjob_operator._api.status import SealedSum, SecureSum
 from fedjob_operator._core.state.actions import AskClients
-from fedjob_operator._core.state.clients import client_title
+from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, clients_of, exchange
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._privacy.masks import WIDE_BYTES, MasksError, unmasked_wide, wide_sum
@@ -109,7 +108,7 @@ def unmasked(views: Sequence[PartyView], layout: Sequence[str]) -> Refused | Map
 
 def described(context: Context, refused: Refused) -> str:
     """Return a refusal in a message."""
-    names = shortened([client_title(context.job, client) for client in refused.clients], most=3)
+    names = client_titles(context.job, refused.clients)
     # The remedy for a failed transfer is chosen later from the text, so that has to include this reason.
     reason = f"{refused.reason}: " if refused.reason is Reason.TRANSFER_FAILED else ""
     return f"{names}: {reason}{refused.message}"

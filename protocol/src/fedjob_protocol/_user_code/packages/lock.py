@@ -38,8 +38,3 @@ def lock_in_log(log: str, digest: str) -> str | None:
 def lock_text(lines: Iterable[str]) -> str:
     """Return the lock with these requirements."""
     return "".join(f"{line}\n" for line in sorted(lines))
-
-
-def locked_versions(lock: str) -> list[str]:
-    """Return each package of a lock as ``NAME==VERSION``."""
-    return [line.split()[0] for line in lock.splitlines() if line.strip()]
