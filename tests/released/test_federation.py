@@ -14,8 +14,13 @@ from tests.support.federations import DIRECT, write_patients
 from tests.support.runs import PROGRAMS
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.parametrize("release", SINCE_0_3, ids=str)
+WITHOUT_PROJECTS = SINCE_0_3[:1]
 UPGRADED = dict.fromkeys(["hub", *SITES, "hill"], PROGRAMS)
+
+
+@pytest.fixture(params=SINCE_0_3, ids=str)
+def release(request):
+    return request.param
 
 
 @pytest.fixture
@@ -96,6 +101,7 @@ def test_an_invitation_from_before_the_upgrade_admits_its_site(release, folder):
         assert federation.ask("hill", "keys")["sites"] == [*SITES, "hill"]
 
 
+@pytest.mark.parametrize("release", WITHOUT_PROJECTS, ids=str)
 @pytest.mark.slow
 def test_a_project_names_the_site_that_has_to_upgrade(release, folder):
     proposal = (
@@ -111,6 +117,7 @@ def test_a_project_names_the_site_that_has_to_upgrade(release, folder):
     assert [site for site in SITES if f"{site} has to upgrade" in shown] == ["north"]
 
 
+@pytest.mark.parametrize("release", WITHOUT_PROJECTS, ids=str)
 @pytest.mark.slow
 def test_a_site_that_lacks_a_studys_settings_refuses_and_is_named(release, folder):
     newer = {
