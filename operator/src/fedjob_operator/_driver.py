@@ -1,8 +1,7 @@
 """Watch the jobs of a cluster, and drive each in its own task while this operator holds the Lease.
 
-The Lease is the Kubernetes object that elects one operator. `Watches` pass events to the `Supervisor`, which keeps a
-`JobDriver` for each job. A finished or suspended job *rests*: its driver reacts to events and deadlines, and leaves
-the search for lost events to the `Sweep`.
+`Watches` pass events to the `Supervisor`, which keeps a `JobDriver` for each job. A finished or suspended job *rests*:
+its driver reacts to events and deadlines, and leaves the search for lost events to the `Sweep`.
 
 kopf watches jobs and pods in its own thread and event loop: it cancels all tasks of its loop when it ends, and it ends
 when one watch fails. Then it is restarted, while jobs are driven as before. Only low-level event handlers are used, so

@@ -1,7 +1,7 @@
 """The class `Federation` of the Python API: the commands of ``fedjob federation`` as methods.
 
-The *coordinator* uses it to invite sites, to read the *catalogue* of the data that they offer, and to draft jobs from
-that. A *researcher* uses it to open a project. Each call asks the federation's server, the *hub*.
+The coordinator uses it to invite sites, to read the catalogue, and to draft jobs from that. A researcher uses it to
+open a project. Each call asks the hub.
 """
 
 from collections.abc import Mapping

@@ -1,9 +1,9 @@
 """Draft and run the job of `fedjob.fit`.
 
-A *draft* is the manifest that fedjob writes for the user's tables. It normally reads them, to find a column that
-identifies patients or is personal. Most studies have none. So a study first runs with an *unread draft*, which comes
-from the arguments alone, and only its clients read the files. A client that finds such a column stops that job before
-round 1, and the normal draft takes over. Either way, the job that ends is that of `Job.from_tables`.
+A draft normally reads the user's tables, to find a column that identifies patients or is personal. Most studies have
+none. So a study first runs with an *unread draft*, which comes from the arguments alone, and only its clients read the
+files. A client that finds such a column stops that job before round 1, and the normal draft takes over. Either way, the
+job that ends is that of `Job.from_tables`.
 """
 
 from collections.abc import Mapping, Sequence

@@ -2,7 +2,7 @@
 
 Categories with the codes 1, 2, 3 go into ``data.parameters.categorical``, and those in another order than the sorted
 one into ``order`` too. They then hold in every formula and setting. A column that the reader would code alike gets no
-entry, so its job is that of the same table in a file. A *key* is a normalised spelling.
+entry, so its job is that of the same table in a file.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -4,8 +4,7 @@ A job keeps its manifest twice: as the *document* that the user wrote, without d
 Its *code* is the folder of the user's modules, with the classes from notebook cells as source. Starting it returns a
 `Run`.
 
-A *draft* is a manifest that fedjob writes from the user's data, with notes on its choices. The *traits* of a user's
-algorithm say what it needs, such as all sites in every round; they are found by importing it in a child process.
+The traits of a user's algorithm are found by importing it in a child process.
 """
 
 import copy

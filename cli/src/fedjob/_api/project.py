@@ -1,7 +1,7 @@
 """The class `Project` of the Python API, with which a researcher runs analyses that the sites have approved once.
 
-Each call asks the federation's server, the *hub*. An analysis is drafted and signed here, and runs as an ordinary job
-on the coordinator's machine or cluster.
+Each call asks the hub. An analysis is drafted and signed here, and runs as an ordinary job on the coordinator's machine
+or cluster.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,6 @@
 """The class `Run` of the Python API: follow a started job, control it, and read its results.
 
-Its *source* is the folder of a run on this machine, or a job on a cluster; both are read through the same methods. If
-this process has started the job, a *runner* is the thread that runs it.
+The folder of a run on this machine and a job on a cluster are read through the same methods.
 """
 
 import os

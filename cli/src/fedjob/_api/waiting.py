@@ -1,7 +1,7 @@
 """Wait for a job on behalf of `Run.wait`, while calling back for each round and updating a notebook's display.
 
-The *source* is the folder of a run, or a job on a cluster. There is a *runner*, the thread that runs the job, only if
-this process has started it. A *version* is the job with its status at one moment.
+There is a *runner*, the thread that runs the job, only if this process has started it. A *version* is the job with its
+status at one moment.
 """
 
 import math

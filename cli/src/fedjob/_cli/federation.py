@@ -1,8 +1,7 @@
 """``fedjob federation invite``, ``show``, ``page``, ``remove`` and ``rotate``.
 
-Each sends the coordinator's request to the federation's server, the *hub*, on this machine or on a cluster, and prints
-the result with the next steps. The hub's *view* has the states of sites and jobs, and its *catalogue* describes the
-sites' data.
+Each sends the coordinator's request to the hub, on this machine or on a cluster, and prints the result with the next
+steps.
 """
 
 import shlex

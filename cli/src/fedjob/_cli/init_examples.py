@@ -1,8 +1,7 @@
 """``fedjob init --images`` and ``--texts``, and ``--base`` for a federation.
 
 This module checks which options go together, has the library draft a manifest, and writes it with the draft's notes as
-comments. *Examples* are the images or texts; the *survey* is their comparison between the sites. The *base* is the
-pretrained model to fine-tune.
+comments.
 """
 
 import shlex

@@ -1,8 +1,7 @@
 """``fedjob init --table`` and ``--federation``.
 
 This module parses the options into a request, has the library draft a manifest, and writes it with the draft's notes as
-comments. The *survey* compares the sites' tables; if it has errors, nothing is written. For a federation, the sites'
-*catalogue* of columns replaces the files.
+comments. If the survey has errors, nothing is written. For a federation, the catalogue replaces the files.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Add an example of ``--recode`` to the warnings of ``fedjob init --table``.
 
-The warnings come from the *survey*, which compares the sites' tables. They name the field ``recode`` of a manifest,
-which the user does not have yet. The kind of a warning is recognised by its wording.
+The warnings come from the survey. They name the field ``recode`` of a manifest, which the user does not have yet. The
+kind of a warning is recognised by its wording.
 """
 
 import re

@@ -1,7 +1,7 @@
 """The main loop of ``fedjob federation serve``.
 
-It keeps the federation's server, the *hub*, running, serves the coordinator's page, and starts submitted jobs and
-the analyses of researchers. It prints each change of the hub's *view*, the states of all sites and jobs.
+It keeps the hub running, serves the coordinator's page, and starts submitted jobs and the analyses of researchers. It
+prints each change of the hub's view, the states of all sites and jobs.
 """
 
 import shlex

@@ -1,7 +1,7 @@
 """Send requests to a Kubernetes API server, and turn its refusals into errors with a remedy.
 
-Every command with ``--namespace`` goes through a `Cluster`, which logs in on first use. A *document* is an object as
-the server's JSON. Requests use urllib3, which works in any thread and beside a running event loop.
+Every command with ``--namespace`` goes through a `Cluster`, which logs in on first use. Requests use urllib3, which
+works in any thread and beside a running event loop.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Reach the server of a federation on a cluster, its *hub*, for the commands of ``fedjob federation``.
+"""Reach the hub of a federation on a cluster, for the commands of ``fedjob federation``.
 
 Requests go through the API server's proxy, with the token from the hub's Secret. Sites are added and removed by editing
 ``spec.members`` of the resource ``Federation``, which the operator passes on to the hub.

@@ -1,8 +1,8 @@
 """Create a job on a cluster, for ``fedjob submit``, or the successor of a failed one, for ``fedjob resume``.
 
-The user's code goes along as an *archive* in a ConfigMap. Before anything is stored or replaced, a dry run shows
-whether the API server accepts the job, and keeps its settings of privacy and federation. The *traits* of a user's
-algorithm say what it needs. They are written into the job here, since the operator never imports a user's code.
+The user's code goes along as an archive in a ConfigMap. Before anything is stored or replaced, a dry run shows whether
+the API server accepts the job, and keeps its settings of privacy and federation. The traits of a user's algorithm are
+written into the job here, since the operator never imports a user's code.
 """
 
 import math

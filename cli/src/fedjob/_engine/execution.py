@@ -1,10 +1,9 @@
 """Run a job on this machine, from its options to its end, for ``fedjob run`` and `Job.run`.
 
 `start_job` checks the job in the caller's thread. `run_job` then locks a folder, stores the job there and runs the
-operator's loop, in the thread of a `Runner`. A federation's job also has a *link* to that federation's server, the hub.
+operator's loop, in the thread of a `Runner`. A federation's job also has a *link* to its hub.
 
-The *wanted* job is that of the manifest, as opposed to the one that a resumed run has stored. The *traits* of a user's
-algorithm say what it needs, and are found by importing it. *Trackers* write metrics for TensorBoard or MLflow.
+The traits of a user's algorithm are found by importing it.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping

@@ -1,7 +1,6 @@
-"""Connect a run on this machine to the server of its federation, the *hub*.
+"""Connect a run on this machine to the hub of its federation.
 
-A new run is compared with the sites' *offers*, which describe their data and policies. The user's code is packed into
-an *archive* for the sites to approve.
+A new run is compared with the sites' offers. The user's code is packed into an archive for the sites to approve.
 
 The run keeps that archive, so that it resumes with the approved code even if the user's files have changed.
 """

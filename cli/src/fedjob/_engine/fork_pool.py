@@ -1,7 +1,7 @@
 """Keep a fork server between the calls of `fedjob.fit`, so that only the first one waits for its imports.
 
-A *fork server* has imported our programs, and starts each client and aggregator as a copy of itself. It never reads a
-job, its data or a user's code, so nothing passes from one job to the next. It ends with this process.
+A fork server never reads a job, its data or a user's code, so nothing passes from one job to the next. It ends with
+this process.
 """
 
 import atexit

@@ -1,7 +1,7 @@
 """Keep an aggregator at the address of ``fedjob server``, and exchange messages with it.
 
-Between two training *sessions*, an aggregator without a job accepts registrations and requests. The server sends it a
-*report* of its state, and the answer is an *instruction*, such as to start or stop a session.
+Between two training sessions, an aggregator without a job accepts registrations and requests. The server sends it a
+report of its state, and the answer is an instruction, such as to start or stop a session.
 """
 
 import asyncio

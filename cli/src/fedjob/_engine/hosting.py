@@ -1,4 +1,4 @@
-"""Tell ``fedjob try`` which clients a run on this machine would put into one process, a *host*."""
+"""Tell ``fedjob try`` which clients a run on this machine would put into one process."""
 
 from pathlib import Path
 

@@ -1,7 +1,7 @@
 """Open the address at which external clients register, and tell them how to join.
 
 ``fedjob run --listen`` and ``fedjob server`` refuse an address that other machines can reach without a token, or
-without the TLS that the job demands. *Members* are external clients that the manifest names; each needs its own token.
+without the TLS that the job demands. Each member that the manifest names needs its own token.
 """
 
 import os

@@ -1,8 +1,8 @@
 """Choose ``clientsPerPod`` for a run on this machine, where a process for each client would not fit.
 
-A *host* is a process with several clients, and a *packing* maps the name of a client group to its clients per host. It
-follows from the machine's cores and memory, and from each process's *need* of memory. Under secure aggregation a host
-counts as one *party*, and a sum needs between ``minParties`` and `MAX_PARTIES` of them.
+A *packing* maps the name of a client group to its clients per host. It follows from the machine's cores and memory, and
+from each process's need of memory. Under secure aggregation a host counts as one party, and a sum needs between
+``minParties`` and `MAX_PARTIES` of them.
 """
 
 import math

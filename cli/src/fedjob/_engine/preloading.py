@@ -1,6 +1,6 @@
 """Import the large libraries of a job's trainers once, in the process from which its programs are forked.
 
-A local run starts its clients and aggregators from a *fork server*. A library such as PyTorch that is imported there
+A local run starts its clients and aggregators from a fork server. A library such as PyTorch that is imported there
 costs its seconds and its memory only once, however many clients the job has.
 """
 

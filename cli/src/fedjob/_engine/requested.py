@@ -1,8 +1,7 @@
-"""Run each *request*, an analysis that a researcher has asked the hub for, in ``fedjob federation serve``.
+"""Run each analysis that a researcher has asked the hub for, in ``fedjob federation serve``.
 
 A request becomes an ordinary run in the federation's folder. The hub lists it until it ends, and the run's folder
-follows from it, so a restart resumes that run. The runs of a project follow each other, and so share a *fork server*,
-the process that has imported the aggregator already.
+follows from it, so a restart resumes that run. The runs of a project follow each other, and so share a fork server.
 """
 
 import os

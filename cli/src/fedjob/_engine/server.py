@@ -1,11 +1,11 @@
-"""Run ``fedjob server``: clients register themselves, and each request to train starts a *session*.
+"""Run ``fedjob server``: clients register themselves, and each request to train starts a session.
 
 Each session is a job with a folder of its own, and starts with the last one's model. Between sessions, an aggregator
 without a job accepts clients and requests. All aggregators inherit the same listening socket, so that the server's
 address is always open; on Windows each opens it again.
 
-Users talk only to the aggregator. This process sends it a *report* of its state, and the answer is an *instruction*,
-such as to start or stop a session. The *history* has a summary of each session so far.
+Users talk only to the aggregator. This process sends it a report of its state, and the answer is an instruction, such
+as to start or stop a session. The *history* has a summary of each session so far.
 """
 
 import asyncio

@@ -1,7 +1,4 @@
-"""Derive the numbers of clients in the training sessions of ``fedjob server`` from its manifest and options.
-
-A *place* is a client index that a registered client can take.
-"""
+"""Derive the numbers of clients in the training sessions of ``fedjob server`` from its manifest and options."""
 
 from dataclasses import dataclass
 

@@ -1,8 +1,7 @@
 """Build and check the jobs of ``fedjob server``.
 
-Each request to train starts a *session*, which is an ordinary job. It is made from the *template*: the server's
-manifest with the command's options, and with one group of clients that register themselves. A *place* is a client index
-that one of them can take.
+Each request to train starts a session, which is an ordinary job. It is made from the *template*: the server's manifest
+with the command's options, and with one group of clients that register themselves.
 """
 
 import json

@@ -1,8 +1,8 @@
 """Compare a job with its federation's catalogue, before any site is asked to approve it.
 
-The catalogue has each site's *offer*: its data, and what its policy allows. Drafting, validating, running and
-submitting a job all use this comparison. An *error*, such as a missing column, always stops the job. A *refusal* is
-what a site's policy is expected to answer; it is only a warning if the job can run without that site.
+Drafting, validating, running and submitting a job all use this comparison. An *error*, such as a missing column, always
+stops the job. A *refusal* is what a site's policy is expected to answer; it is only a warning if the job can run
+without that site.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,6 @@
 """Compare the classes of the images or texts that a federation's sites offer, with a job's and with each other.
 
-This runs before any site is asked to approve the job, also for a custom trainer. Each check yields *findings*: pairs of
-a site and its problem. Names are matched by their *key*, which ignores differences of spelling.
+This runs before any site is asked to approve the job, also for a custom trainer. Names are matched by their key.
 """
 
 from collections import Counter

@@ -1,8 +1,7 @@
 """Compare the columns that a job uses with those that the sites of its federation offer.
 
-This runs before any site is asked to approve the job. Each check yields *findings*: pairs of a site and its problem.
-Where sites differ, the most common description counts as the usual one. Columns and values are matched by their *key*,
-which ignores differences of spelling.
+This runs before any site is asked to approve the job. Where sites differ, the most common description counts as the
+usual one. Columns and values are matched by their key.
 """
 
 from collections import Counter

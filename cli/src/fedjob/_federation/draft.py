@@ -1,8 +1,7 @@
 """Draft a manifest for ``fedjob init --federation`` and `Federation.job`, without reading a file.
 
-The draft is based on the sites' *offers*, in which they describe their data. The *request*, which holds the user's
-options, is passed to each *workload*, a built-in kind of job such as a study or fine-tuning. If none takes it, the
-result is a job that predicts one column of the sites' tables, the *label*; any other request is refused.
+The draft is based on the sites' offers. The user's options are passed to each workload. If none takes them, the result
+is a job that predicts one column of the sites' tables; any other request is refused.
 """
 
 from fedjob._errors import UsageError

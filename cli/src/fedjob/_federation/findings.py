@@ -1,7 +1,4 @@
-"""Group sentences about a federation's sites, so that a message says each once and names the sites that it concerns.
-
-A *finding* is a pair of a site's name and a sentence, such as a problem of its columns.
-"""
+"""Group sentences about a federation's sites, so that a message says each once and names the sites that it concerns."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias

@@ -1,8 +1,8 @@
 """Find the folder ``federations/NAME`` of a federation on the coordinator's machine.
 
-The *hub*, the federation's server, keeps its state there, with the address and token by which commands reach it. The
-subfolder ``serve/`` belongs to ``fedjob federation serve``, which runs the hub and the submitted jobs. Commands search
-for the folder upwards from a manifest and from the current folder, as git does for ``.git``.
+The hub keeps its state there, with the address and token by which commands reach it. The subfolder ``serve/`` belongs
+to ``fedjob federation serve``, which runs the hub and the submitted jobs. Commands search for the folder upwards from a
+manifest and from the current folder, as git does for ``.git``.
 """
 
 import os

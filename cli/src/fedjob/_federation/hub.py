@@ -1,7 +1,7 @@
-"""The coordinator's requests to a *hub*, the server that a federation's sites connect to.
+"""The coordinator's requests to a hub.
 
 The commands below ``fedjob federation``, drafts and checks call `Hub` to invite and remove sites, and to read their
-*offers*, which describe their data. Its *transport* reaches a hub on this machine, or one on a cluster.
+offers. Its *transport* reaches a hub on this machine, or one on a cluster.
 """
 
 import time

@@ -1,4 +1,4 @@
-"""Run a federation's server, the *hub*, as a child process of ``fedjob federation serve``.
+"""Run a federation's hub as a child process of ``fedjob federation serve``.
 
 `served_hub` locks the federation's folder and starts the hub. The folder remembers the options, so a later start needs
 none. The command then calls `HubProcess.keep_running` regularly, which restarts a hub that has ended.

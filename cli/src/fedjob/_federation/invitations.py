@@ -1,7 +1,7 @@
 """Write the files with which sites and researchers join a federation, for the command ``invite`` and for Python.
 
-The federation's server, the *hub*, issues an *invitation* for one site. The coordinator passes the file on, and the
-site uses it to register its key.
+The hub issues an *invitation* for one site. The coordinator passes the file on, and the site uses it to register its
+key.
 """
 
 import tempfile

@@ -1,9 +1,8 @@
-"""Draft a job that predicts one column of a federation's tables, the *label*: ``fedjob init --federation --label``.
+"""Draft a job that predicts one column of a federation's tables, the label: ``fedjob init --federation --label``.
 
 No file can be read, so the model is chosen by the label's values that the sites list in the catalogue. Under secure
-aggregation no site tells its columns and classes while the job runs, so the draft *declares* them in the manifest. A
-*comparison* has the job so far beside the sites' *offers*, their entries in the catalogue. Columns and values are
-matched by their *key*, which ignores differences of spelling. The *outcome* is the label, or a time and an event.
+aggregation no site tells its columns and classes while the job runs, so the draft declares them in the manifest. The
+*outcome* is the label, or a time and an event.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Combine what the sites of a federation say about one column, for drafts and checks.
 
 In the catalogue, each site lists only the values that are common in its own file, in its own spelling. Values are
-matched by their *key*, which ignores such differences: ``Male`` and ``male`` have the same.
+matched by their key: ``Male`` and ``male`` have the same.
 """
 
 from collections.abc import Mapping

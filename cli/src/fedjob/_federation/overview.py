@@ -1,9 +1,8 @@
 """Describe a federation for its coordinator, as rows of tables and lines of text.
 
 ``fedjob federation show`` and ``serve``, the federation's page and the class `Federation` present these. The inputs
-come from the federation's server: a *view* has the states of sites and jobs, and the *catalogue* has each site's
-*offer*, which describes its data and what its policy allows. A site has *confirmed* the keys once it has compared the
-list of all sites' public keys with the others, which secure aggregation needs. Nothing here does I/O.
+come from the hub: its view of the states of sites and jobs, and the catalogue. A site has *confirmed* the keys once it
+has compared the list of all sites' public keys with the others, which secure aggregation needs. Nothing here does I/O.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,11 +1,10 @@
 """Forecast that a site will refuse a job, before the coordinator submits it.
 
-This file has no rules. It passes the site's offer, its entry in the federation's catalogue, to the rules that the site
-itself applies, in `fedjob_protocol._policy`. An offer tells less than a policy, so a site may still refuse a job that
-passes here.
+This file has no rules. It passes the site's offer to the rules that the site itself applies, in
+`fedjob_protocol._policy`. An offer tells less than a policy, so a site may still refuse a job that passes here.
 
-A *secure sum* is one total of secure aggregation, and its *roster* is the set of sites in it. A *leak* is a setting by
-which totals could still reveal one site's share, such as a changing roster. A policy can allow a leak by its name.
+A *leak* is a setting by which totals could still reveal one site's share, such as a changing roster. A policy can allow
+a leak by its name.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Draft a job in a *project*, for ``fedjob init --project`` and `Project.fit`.
+"""Draft a job in a project, for ``fedjob init --project`` and `Project.fit`.
 
 The draft is that of any federation, from the project's part of the catalogue. A researcher cannot send a manifest, so
 `draft_request` reduces it to a `RequestedAnalysis`, and computes the *subject*, the digest that the researcher signs.

@@ -1,7 +1,6 @@
-"""Narrow a federation's catalogue to a *project*, which its sites have approved once for many jobs.
+"""Narrow a federation's catalogue to a project.
 
-Drafts and checks then treat the project like a federation that has only its sites, its table and its columns. A site's
-*offer* is its entry in the catalogue.
+Drafts and checks then treat the project like a federation that has only its sites, its table and its columns.
 """
 
 from collections.abc import Mapping

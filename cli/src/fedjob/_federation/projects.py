@@ -1,6 +1,6 @@
 """Read projects at a federation's hub, and ask for their analyses, as a researcher or as the coordinator.
 
-A researcher signs each *request* for an analysis with the key from their login. For the coordinator, the hub signs.
+A researcher signs each request for an analysis with the key from their login. For the coordinator, the hub signs.
 """
 
 import hashlib

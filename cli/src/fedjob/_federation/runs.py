@@ -1,7 +1,7 @@
 """Remove the traces of a local run from its federation, for ``fedjob stop`` and ``fedjob delete``.
 
-A *run* is a job's folder on this machine. If the job was submitted to ``fedjob federation serve``, a *ticket* file
-makes that command resume it. The federation's server, the *hub*, announces the job to the sites.
+If the job was submitted to ``fedjob federation serve``, a ticket file makes that command resume it. The hub announces
+the job to the sites.
 """
 
 from contextlib import suppress

@@ -1,9 +1,8 @@
 """Choose the data set, the sites and the kind of aggregation of a job that is drafted for a federation.
 
-Such a draft begins here. Its *source* has the user's choices and each site's *offer*, a description of its data, which
-is ``None`` until the site has joined. The job gets one client group, whose *members* are the sites that offer the data
-and those that have yet to join. With three or more of them, it has secure aggregation by default. *Notes* explain these
-choices to the user.
+Such a draft begins here. Its *source* has the user's choices and each site's offer, which is ``None`` until the site
+has joined. The job gets one client group, whose members are the sites that offer the data and those that have yet to
+join. With three or more of them, it has secure aggregation by default. Notes explain these choices to the user.
 """
 
 from collections.abc import Mapping

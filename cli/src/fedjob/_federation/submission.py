@@ -1,7 +1,7 @@
 """Create a job on a cluster, for ``fedjob submit`` and `Job.submit`.
 
-A federation's job is first compared with the *catalogue*, in which the sites describe their data and policies. That
-also decides whether the sites get the user's code. A user who may not read the catalogue can still submit.
+A federation's job is first compared with the catalogue. That also decides whether the sites get the user's code. A user
+who may not read the catalogue can still submit.
 """
 
 from dataclasses import replace

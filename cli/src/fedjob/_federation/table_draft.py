@@ -2,8 +2,7 @@
 
 A draft chooses its sites (`with_sites`), leaves out the columns that some of them lack (`ignore_partial_columns`),
 lists the others if it has secure aggregation (`declare_columns`), and is checked (`finished_draft`). The steps change
-the manifest's ``spec`` in place, and return notes for its author. A *comparison* has the job so far beside its sites'
-offers; a column's *key* is its name without differences of spelling.
+the manifest's ``spec`` in place, and return notes for its author.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence

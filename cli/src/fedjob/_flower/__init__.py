@@ -12,5 +12,6 @@ The app has a process of its own (`fedjob_client.flower._server_app`). It sends 
 
 - ``end`` or ``error``: the app has returned, or not.
 
-Start with `app`. This folder imports `fedjob._engine` and what that imports, but never Flower itself.
+A *stage* is the job for one start of a strategy. Start with `app`. This folder imports `fedjob._engine` and what that
+imports, but never Flower itself.
 """

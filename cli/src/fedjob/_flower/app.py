@@ -1,7 +1,7 @@
 """Run a Flower app on this machine, for ``fedjob run FOLDER`` and `FlowerApp.run`.
 
-The app's ``ServerApp`` runs in a child process, and sends requests. Each time that it starts a strategy, a *stage*
-begins, which is one job. When a run is resumed, the app starts anew, and finished stages are replayed.
+The app's ``ServerApp`` runs in a child process, and sends requests. Each stage is one job. When a run is resumed, the
+app starts anew, and finished stages are replayed.
 
 The app's first request describes its *project*: a name and a partial spec. The job made from these is the *outline*.
 The *wanted* job is the one that the app asks for in a stage, as opposed to the one that a resumed run has stored.

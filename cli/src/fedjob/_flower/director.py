@@ -1,7 +1,7 @@
 """Let the strategy of a Flower app direct a job on this machine.
 
 The app's ``ServerApp`` asks for each round, with its clients. `Director` turns that into a *direction* for the
-operator's loop, and answers once the loop has seen the round done. A *stage* is the job for one start of a strategy.
+operator's loop, and answers once the loop has seen the round done.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Keep the jobs of a Flower app in one run's folder.
 
-Each start of a strategy is a *stage* with its own job. The folder itself holds the newest job, so that commands find
-the final model; earlier ones move to ``stage-N``.
+Each stage has its own job. The folder itself holds the newest job, so that commands find the final model; earlier ones
+move to ``stage-N``.
 """
 
 from typing import Final

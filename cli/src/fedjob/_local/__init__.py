@@ -1,5 +1,5 @@
 """The folders, processes and resources of this machine.
 
-A *run* is a job with its folder, and a *program* is a client or an aggregator in a child process. Start with `folder`.
-Within `fedjob`, this folder imports only `_errors` and `_observer`.
+A *program* is a client, an aggregator, an evaluator or a model server in a child process. Start with `folder`. Within
+`fedjob`, this folder imports only `_errors` and `_observer`.
 """

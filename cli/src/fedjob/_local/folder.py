@@ -1,10 +1,10 @@
-"""The folder of a *run*, a job on this machine: its files, its lock, and the choice among several runs.
+"""The folder of a run: its files, its lock, and the choice among several runs.
 
 ``job.json`` has the resource with its status, ``aggregator/`` the models and the round log, and ``logs/`` the output of
 the processes. The process that runs the job holds ``lock``; any other command may read the folder meanwhile.
 
-The folder of ``fedjob server`` has one run for each of its jobs, called a *session*. The *page* is the live web page
-that the running process serves.
+The folder of ``fedjob server`` has one run for each session. The *page* is the live web page that the running process
+serves.
 """
 
 import math

@@ -1,7 +1,6 @@
 """Read the log files of a job on this machine, for ``fedjob logs`` and the warnings after a run.
 
-A *program* is a client, an aggregator, an evaluator or a model server. Clients that share a process, their *host*,
-share its log. `ProgramFilter` and `LogLine` also serve for pods.
+The clients of a host share its log. `ProgramFilter` and `LogLine` also serve for pods.
 """
 
 import time

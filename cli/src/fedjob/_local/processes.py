@@ -1,6 +1,6 @@
 """Start fedjob's other programs as child processes, since this package never imports a client or an aggregator.
 
-`run_module` runs a task to its end, such as reading tables. Each child watches a *lifeline* to its parent and ends with
+`run_module` runs a task to its end, such as reading tables. Each child watches a lifeline to its parent and ends with
 it, because a killed parent could not stop its children.
 
 This module imports little, so that a command can use `started_early` before its own slow imports.

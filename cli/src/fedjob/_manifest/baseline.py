@@ -1,6 +1,6 @@
 """Add ``training.localBaseline`` to a manifest that ``fedjob init`` has drafted, or mention it in a comment.
 
-With a *local baseline*, each site also trains a model alone, which shows whether federating helps it.
+With a local baseline, each site also trains a model alone, which shows whether federating helps it.
 """
 
 from typing import Any, Final

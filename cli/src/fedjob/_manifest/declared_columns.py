@@ -1,8 +1,8 @@
 """Write the columns and classes of tables on this machine into a drafted manifest with secure aggregation.
 
-In such a job no site tells its columns or their values, so ``privacy.columns`` has to *declare* them. A draft takes
-them from a rehearsal, which has surveyed the files of all sites. Sites match values by their *key*, which ignores
-differences of spelling. A *level* is a value of a categorical column, and `BySite` has each site's summary of a column.
+In such a job no site tells its columns or their values, so ``privacy.columns`` has to declare them. A draft takes them
+from a rehearsal, which has surveyed the files of all sites. Sites match values by their key. `BySite` has each site's
+summary of a column.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """Assemble the document of a drafted manifest from the options of ``fedjob init``, without reading any data.
 
-A *document* is a manifest as plain dictionaries. Its keys are added in the order in which the file will show them. The
-drafts of the engine and of all workloads are built from these functions.
+The document's keys are added in the order in which the file will show them. The drafts of the engine and of all
+workloads are built from these functions.
 """
 
 import os

@@ -1,10 +1,9 @@
 """Draft a manifest from files on this machine, for ``fedjob init`` and `Job.from_tables`, `from_images`, `from_texts`.
 
-The *request*, which holds the user's options, is checked and then offered to each workload. If none takes it, the
-engine drafts a job that predicts a column of tables, and refuses anything else.
+The request is checked and then offered to each workload. If none takes it, the engine drafts a job that predicts a
+column of tables, and refuses anything else.
 
-A *workload* is a kind of job that needs no code from its user, and its *drafting* is the object that writes its
-manifests. A draft's *rehearsal* has what was found in the files. ``request.study`` has ``--formula`` and its options.
+``request.study`` has ``--formula`` and its options.
 """
 
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""List and change the fields of a *document*: a manifest or a part of it, as plain dictionaries and lists.
+"""List and change the fields of a document, or of a part of one.
 
 `merged` turns the keyword arguments of the Python API, such as ``training={"batch_size": 8}``, into fields. `fields_of`
 flattens a document into paths and values, to compare or print it.

@@ -1,7 +1,7 @@
 """Choose the clients with which ``fedjob try`` measures whether ``training.vectorize`` would save time.
 
-A *host* is a process with several clients. With that setting, those of them that are selected for a round train
-together, so the measurement takes as many clients as a host has in an average round.
+With that setting, the clients of a host that are selected for a round train together, so the measurement takes as many
+clients as a host has in an average round.
 """
 
 from collections.abc import Mapping

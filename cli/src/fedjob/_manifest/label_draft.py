@@ -1,10 +1,10 @@
-"""Draft a job that predicts one column of tables, the *label*: ``fedjob init --label``, or ``--time`` and ``--event``.
+"""Draft a job that predicts one column of tables, the label: ``fedjob init --label``, or ``--time`` and ``--event``.
 
 Unless the user names a model, the label's values decide: two classes give ``logistic``, more numbers ``linear``, and
-more words ``softmax``. Regressions are fitted by Newton's method, other models by averaging. A *rehearsal* reads the
-files as the job would, and so shows the values. Drafts for a federation share the steps that need no files.
+more words ``softmax``. Regressions are fitted by Newton's method, other models by averaging. A rehearsal shows the
+values. Drafts for a federation share the steps that need no files.
 
-A model may belong to a *workload*, such as boosted trees, whose *drafting* then writes parts of the manifest.
+A model may belong to a workload, such as boosted trees, whose drafting then writes parts of the manifest.
 """
 
 import math

@@ -1,7 +1,7 @@
 """Apply *overrides* such as ``spec.rounds=3`` to a manifest, before it is validated.
 
-They come from ``--set`` and from `Job.replace`. The manifest is a *document* of plain dictionaries and lists, and a
-*location* is a parsed path, such as ``["spec", "clientGroups", 0, "replicas"]``.
+They come from ``--set`` and from `Job.replace`. A *location* is a parsed path, such as
+``["spec", "clientGroups", 0, "replicas"]``.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Warn of leaks that a job's privacy settings leave open, and name the settings that close them.
 
 ``fedjob validate`` and `Job.validate` show these warnings. Secure aggregation reveals only the sum of the updates of a
-round's clients, its *parties*; but sums can still reveal one party if the parties change, or weights or steps differ.
+round's parties; but sums can still reveal one party if the parties change, or weights or steps differ.
 """
 
 from collections.abc import Iterator

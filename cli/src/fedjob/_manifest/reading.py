@@ -1,8 +1,7 @@
 """Read a manifest as kubectl does, and validate it as the API server would.
 
-Every command that takes a manifest begins here. The file becomes a *document* of plain dictionaries, gets the
-*overrides* of ``--set``, and becomes a `FederatedJob`. All problems are reported at once: one line each, with the field
-to change.
+Every command that takes a manifest begins here. The file becomes a document, gets the overrides of ``--set``, and
+becomes a `FederatedJob`. All problems are reported at once: one line each, with the field to change.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,6 @@
 """Run a job's survey on this machine, without starting the job.
 
-The *survey* is the step before round 1 that summarises each site's file and compares the sites. Drafts and
-``fedjob survey`` *rehearse* it: a child process of the client program reads the files of all sites.
+Drafts and ``fedjob survey`` rehearse it: a child process of the client program reads the files of all sites.
 """
 
 import json

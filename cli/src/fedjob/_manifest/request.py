@@ -1,8 +1,6 @@
 """The inputs and results of drafting a manifest.
 
-A *request* holds the options of ``fedjob init``, or the arguments of `Job.from_tables` and its kin. A *draft* is the
-resulting manifest, with notes that explain each choice to its author. A draft is based either on files on this machine,
-or on a federation's *catalogue*, in which each site describes the data that it offers.
+A draft is based either on files on this machine, or on a federation's catalogue.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,8 +1,7 @@
 """Fill in ``spec.strategy.traits`` for an algorithm of the user's, before its job is validated, run or submitted.
 
-*Traits* are the facts about an algorithm by which the operator decides, such as whether it trains. They are in the
-manifest so that the operator never runs the user's code; aggregator and clients check them against the class. A child
-process, the *probe*, imports the class, since this process may run the operator.
+The traits are in the manifest so that the operator never runs the user's code; aggregator and clients check them
+against the class. A child process, the *probe*, imports the class, since this process may run the operator.
 """
 
 from importlib.metadata import entry_points

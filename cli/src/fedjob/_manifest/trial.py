@@ -1,8 +1,7 @@
 """Import and call the trainers of a job in a child process, without running the job.
 
-``fedjob try`` runs a *trial*: one client trains for one epoch on a few examples.
-A trial can include a *leak check*, which trains two clients in both orders, to find state that would pass between the
-clients of a *host*, a process with several clients.
+``fedjob try`` runs a trial: one client trains for one epoch on a few examples. A trial can include a *leak check*,
+which trains two clients in both orders, to find state that would pass between the clients of a host.
 """
 
 import json

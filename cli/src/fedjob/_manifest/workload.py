@@ -1,12 +1,8 @@
 """The part ``draft`` of a workload: the questions that the command line asks before a job starts.
 
-A workload is a kind of job with a folder in ``workloads/``. Its ``draft.py`` has an object ``DRAFT`` of a subclass of
-`WorkloadDraft`, which writes manifests for ``fedjob init`` and adds to their checks. ``fedjob run`` loads that file
-too, so it should import NumPy only inside the methods that need it.
-
-A *request* holds the user's options, and a *document* is a manifest as plain dictionaries. *Notes* explain a draft's
-choices to its author. A *rehearsal* has what a survey found in files on this machine; a federation's *catalogue*
-describes the files that only its sites have. A column's *key* is its name without differences of spelling.
+A workload's ``draft.py`` has an object ``DRAFT`` of a subclass of `WorkloadDraft`, which writes manifests for
+``fedjob init`` and adds to their checks. ``fedjob run`` loads that file too, so it should import NumPy only inside the
+methods that need it.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore the arguments that workloads need

@@ -1,7 +1,6 @@
 """Serve the coordinator's page: the sites of a federation, their data, and the jobs that wait for them.
 
-Each request asks the hub for its view of sites and jobs, and for the *catalogue*, in which sites list the data sets and
-columns that they offer. ``federation.html`` renders both. The *hub* is the server that the sites have joined.
+Each request asks the hub for its view of sites and jobs, and for the catalogue. ``federation.html`` renders both.
 """
 
 from collections import defaultdict

@@ -3,7 +3,7 @@
 A `Description` has the *cause* of the state and a *remedy*, the next step with its commands. `description` derives both
 from the status alone. `with_evidence` adds what only a cluster shows, such as a pod's problems or a missing operator.
 The timeline lists the job's conditions, rounds and failures by time. A *target* is the job as commands name it, and
-replaces ``NAME`` in a remedy. A *host* is a process with several clients.
+replaces ``NAME`` in a remedy.
 """
 
 import math

@@ -1,8 +1,7 @@
 """Describe the progress of a job in words and figures, for `fedjob run`, `watch` and notebooks.
 
 The functions are pure. Those that take ``before`` compare the job's status with the one that was shown last, so that
-each event is printed once. A *member* is an external client, which another organisation runs. A *host* is a process
-with several clients.
+each event is printed once.
 """
 
 import re

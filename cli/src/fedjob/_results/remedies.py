@@ -1,8 +1,7 @@
 """Choose the next step that `fedjob describe` suggests, from the reason and the message in a job's status.
 
 One reason can have several repairs, which only the words of Kubernetes tell apart. So the tables below map regular
-expressions to remedies: the first match wins, and its groups fill ``{0}``, ``{1}`` and so on. A *host* is a process
-with several clients.
+expressions to remedies: the first match wins, and its groups fill ``{0}``, ``{1}`` and so on.
 """
 
 import re

@@ -1,8 +1,7 @@
 """Describe a survey as lines for `fedjob survey`, and as records for `Job.survey`.
 
-The survey is the summary of its data that each site sends before round 1, with the differences that were found between
-the sites. Its `Design` says how the job reads them. With differential privacy its *basis* is the manifest, so it has no
-figures but the numbers of rows. `BySite` has each site's summary of one column, and *levels* are a column's categories.
+The survey's `Design` says how the job reads the sites' data. With differential privacy the survey's *basis* is the
+manifest, so it has no figures but the numbers of rows. `BySite` has each site's summary of one column.
 """
 
 from collections.abc import Iterator

@@ -3,8 +3,8 @@
 The command calls both functions at the start. The service holds the rounds of one job and its folder; the application
 adds the routes and the checks of credentials.
 
-A *member* is a client that registers itself. A *replica* is one of several aggregators of a job, whose *follower*
-copies the leader's rounds. With ``sessions``, a *desk* takes requests to start a training.
+A replica is one of several aggregators of a job, whose follower copies the leader's rounds. With ``sessions``, a desk
+takes requests to start a training.
 """
 
 import os

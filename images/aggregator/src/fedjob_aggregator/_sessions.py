@@ -1,7 +1,7 @@
 """Pass requests for training sessions to the program that runs them, `fedjob server`.
 
-A *session* is a job that a person starts from the aggregator's page, on the clients that have registered. The
-aggregator cannot run a job itself, so it holds the request until ``fedjob server`` fetches it and reports its progress.
+The aggregator cannot run a job itself, so it holds the request until ``fedjob server`` fetches it and reports its
+progress.
 """
 
 import asyncio

@@ -3,9 +3,8 @@
 Actions run in a thread, except those on the sums of a small model, which take less time than the switch to it. Called
 on the event loop only.
 
-The service hands it the commands of the round state machine: start an attempt, *fold* an upload into the sums, commit.
-The *spool* is the file in which updates wait for a strategy that compares them. A *step* is the algorithm's work in one
-round, from the model that is its *base*. A *party* uploads masked updates, and *seeds* unmask their total.
+The service hands it the commands of the round state machine: start an attempt, fold an upload into the sums, commit. A
+step is the algorithm's work in one round.
 """
 
 import asyncio

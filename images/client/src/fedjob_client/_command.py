@@ -2,10 +2,6 @@
 
 The commands of a federation are added from `_federation`. NumPy reads its number of threads when it is imported, so
 each command first prepares the environment, and only then imports its work.
-
-A *member* is a client that a site runs under its own policy. In a federation, the site's *agent* starts one for each
-job, with a *mandate*: the analysis and the keys that the site has approved. A *ledger* records the privacy budget that
-jobs have spent on a data set. A *host* is a process with several clients.
 """
 
 import logging

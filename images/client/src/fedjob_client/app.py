@@ -1,8 +1,8 @@
 """The client's HTTP application and its server.
 
-A client in a pod or a local run serves the *job API*, to which the operator posts tasks. A *host* does so for many
-clients. A *member*, which another organisation runs, only connects out: it fetches the same requests from the job's
-server, and passes them to its job API in memory.
+A client in a pod or a local run serves the *job API*, to which the operator posts tasks. A host does so for many
+clients. A member only connects out: it fetches the same requests from the job's server, and passes them to its job API
+in memory.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Settings of a client process, from its options and its environment.
 
-A client in a pod or a local run gets its job from the environment. A *member* is one that another organisation, a
-*site*, runs: it registers at ``--server-url``, and gets its job from there.
+A client in a pod or a local run gets its job from the environment. A member registers at ``--server-url``, and gets its
+job from there.
 
 This module must not import NumPy, which reads environment variables that are set here.
 """

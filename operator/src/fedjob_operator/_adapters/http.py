@@ -3,8 +3,7 @@
 The reconcile loop passes each action, such as opening a round, to `HttpPrograms`. That maps it to a route, adds the
 pod's credential, and parses the answer or raises `CallError`. The loop repeats failed calls.
 
-A *step* is a task for clients, such as a training. A *host* is a process with many clients, and a *party* one that
-takes part in secure aggregation. *Released* routes and tasks are those of clients from earlier releases of fedjob.
+*Released* routes and tasks are those of clients from earlier releases of fedjob.
 """
 
 import asyncio

@@ -1,10 +1,8 @@
 """HTTP calls to the hub of a job's federation.
 
-The hub is the program that the federation's sites connect to. The reconcile loop lists the sites there, announces the
-job's state, and uploads its code and its report.
+The reconcile loop lists the sites there, announces the job's state, and uploads its code and its report.
 
-An announcement is valid for a limited time, its *lease*. It has the *analysis*, which describes the job to the sites,
-and the operator's *term*, which rises when another operator takes over.
+An announcement is valid for a limited time, its *lease*. It has the analysis, and the operator's term.
 """
 
 import asyncio

@@ -6,7 +6,6 @@
 A *small count* is above 0 and below ``min_count``, which is 5 unless a site asks for more. It could identify patients,
 so it is hidden before it enters the document. A *cover* is a further cell that is hidden so that a total does not
 reveal a small count; `suppression` has the rules. *Table 1* describes the columns of the data, as in a medical paper.
-The *survey* is the summary of its data that each site sends before round 1.
 
 The command line builds most reports. The folder belongs to the operator because that sends the report to the sites of
 a federation (`sharing`): a job from ``kubectl apply`` has no command that could. Most modules here import NumPy, so the

@@ -1,12 +1,12 @@
 """Build Table 1 of a report: for each column of the files, its counts or its mean at each site and overall.
 
-The figures come from the survey, the summary of its training rows that each site sends before round 1. Counts below
-``min_count`` are hidden. Totals are true, so further cells are hidden as a *cover* for the small ones. A site may also
-have withheld a count; the totals of that column are then *partial*, and add only the cells that are shown.
+The figures come from the survey. Counts below ``min_count`` are hidden. Totals are true, so further cells are hidden as
+a cover for the small ones. A site may also have withheld a count; the totals of that column are then *partial*, and add
+only the cells that are shown.
 
-A *level* is one value of a column with categories, or with yes and no; its *key* is its normalised spelling. A site's
-summary ``has_rare`` or ``is_masked`` if it withholds figures of few rows, and ``counted`` is the number of values in
-its mean. A `BySite` has the summaries of one column by the name of the site.
+A *level* is one value of a column with categories, or with yes and no. A site's summary ``has_rare`` or ``is_masked``
+if it withholds figures of few rows, and ``counted`` is the number of values in its mean. A `BySite` has the summaries
+of one column by the name of the site.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,8 +1,8 @@
 """The input of a report: a complete job with the records of its rounds and its final model. No count is hidden yet.
 
-The record of round 0 has the *survey*, the summary of its data that each site sent before training. A survey has a
-``basis`` only under privacy. With secure aggregation it is `Basis.TOTALS`, and one entry stands for all sites. With
-differential privacy it is `Basis.MANIFEST`, and the sites have sent only their numbers of rows.
+The record of round 0 has the survey. A survey has a ``basis`` only under privacy. With secure aggregation it is
+`Basis.TOTALS`, and one entry stands for all sites. With differential privacy it is `Basis.MANIFEST`, and the sites have
+sent only their numbers of rows.
 
 A record's ``sums`` are the totals behind its metrics, such as the positive rows (``yes``). Its ``fit`` has the
 estimates of a regression with their standard errors.

@@ -1,7 +1,7 @@
 """Describe the project of a job in its report: whom the project's sample leaves out, and on which terms the job ran.
 
-A *project* is approved once for many analyses of one frozen *sample*. The counts come from the survey, which the sites
-answer before round 1. The *clearance* is the verdict of their common check, which a project of two sites does not have.
+The sample is frozen once for all analyses of the project, and its counts come from the survey. A project of two sites
+has no clearance.
 """
 
 from collections import Counter

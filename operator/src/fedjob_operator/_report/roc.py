@@ -2,8 +2,8 @@
 
 Sites send no single predictions. They sort their rows into *bins* by predicted probability, and the evaluation's sums
 have three totals for each bin: its ``rows``, the positive ones (``yes``), and the sum of the predictions
-(``expected``). A step of a curve shows the counts of a bin, so neighbouring bins are joined until no count is *small*:
-above 0 and below ``min_count``, so that patients could be recognised.
+(``expected``). A step of a curve shows the counts of a bin, so neighbouring bins are joined until no count is small, so
+that no patient can be recognised.
 """
 
 import math

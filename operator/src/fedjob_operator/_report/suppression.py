@@ -1,8 +1,8 @@
 """Decide which counts a report hides. Every table of a report is built with these rules.
 
-A count is *small* if it is above 0 and below ``min_count``; so few patients could be recognised. Hiding it is not
-enough where the total is shown: with 3, 20 and 40 of 63, a reader would subtract. So further cells are hidden as its
-*cover*. The literature on disclosure control calls these primary and secondary suppression.
+Hiding a small count is not enough where the total is shown: with 3, 20 and 40 of 63, a reader would subtract. So
+further cells are hidden as its cover. The literature on disclosure control calls these primary and secondary
+suppression.
 """
 
 from collections.abc import Collection, Mapping, Sequence

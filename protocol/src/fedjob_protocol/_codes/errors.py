@@ -2,9 +2,6 @@
 
 Every error answer is ``application/problem+json`` (RFC 9457) whose ``code`` is an `ErrorCode`. Programs branch on it;
 ``detail`` is for people.
-
-Some codes speak of a *term*, a number that rises whenever another operator or leading aggregator takes over a job, or
-of a *base*, the committed model that a round starts from.
 """
 
 from collections.abc import Sequence

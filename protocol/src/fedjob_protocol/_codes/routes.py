@@ -1,9 +1,4 @@
-"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol.
-
-A *member* is a client that another organisation runs, and a *host* a process with many clients. A *party* contributes
-one masked input to a secure sum, and the *roster* lists all parties. A *standby* is an aggregator that copies from the
-leading one.
-"""
+"""Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
 
 from typing import Final
 

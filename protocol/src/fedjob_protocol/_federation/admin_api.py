@@ -1,10 +1,4 @@
-"""Messages between a hub and its coordinator: the operator, and the commands of ``fedjob``.
-
-The *hub* is the server that the sites of a federation join. Each site runs an *agent*, which polls the hub, and starts
-a client, its *member*, for each job that it approves. The operator *announces* a job with its *analysis*, all that
-it may ask of a site. In a view, ``analysis`` and ``keys`` are the digests of that and of the list of the sites' public
-keys, and the *tag* changes whenever the view does. The *code* is a short digest of the keys, which sites compare.
-"""
+"""Messages between a hub and its coordinator: the operator, and the commands of ``fedjob``."""
 
 from enum import StrEnum
 from typing import Final

@@ -1,4 +1,4 @@
-"""The catalogue of a federation: each site's *offer*, from which a coordinator drafts and checks jobs.
+"""The catalogue of a federation: each site's offer, from which a coordinator drafts and checks jobs.
 
 An offer comes from the site's policy. Its files add only their availability and a rounded size.
 """

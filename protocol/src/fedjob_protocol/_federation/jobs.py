@@ -1,8 +1,7 @@
 """The states of a job at a hub, the sites' decisions on it, and its files.
 
-The *hub* is a federation's server, and an *agent* the program that speaks for a site. A decision holds for one
-*analysis*, all that the job may ask of a site, and one list of the sites' public keys; it names both by their digests.
-The operator renews a job's *lease* by announcing it to the hub again and again.
+A decision holds for one analysis and one list of the sites' public keys; it names both by their digests. The operator
+renews a job's *lease* by announcing it to the hub again and again.
 """
 
 from enum import StrEnum

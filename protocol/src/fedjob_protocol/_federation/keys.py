@@ -1,7 +1,7 @@
 """The public keys of a hub and its sites, their changes, and the code by which the sites compare them.
 
-The *hub* is a federation's server, which hands out the list of keys. It could give each site another list, so the
-sites' people compare its *code*, a short digest, among themselves. A *succession* replaces a site's key by a new one.
+The hub hands out the list of keys. It could give each site another list, so the sites' people compare its code among
+themselves. A *succession* replaces a site's key by a new one.
 
 A *statement* is a digest to be signed. Each kind has a label of its own, such as ``login``, so that a signature for one
 purpose cannot be used for another. The type `Identity` is a public key, and an argument ``hub`` of that type is the

@@ -1,7 +1,6 @@
 """Read the facts of a site's policy from its offer in the catalogue, so that a coordinator can apply the site's rules.
 
-An *offer* is the part of its policy that a site publishes, and the *terms* are the facts that the rules read. An offer
-has no limits and no paths. Such facts stay unknown, and refuse nothing.
+An offer has no limits and no paths. Such facts stay unknown, and refuse nothing.
 """
 
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer

@@ -1,6 +1,6 @@
 """Interpret the values that a site lists for a column in the catalogue, as the site's own reader would.
 
-The coordinator uses this to draft a job and to forecast refusals. A *key* is a value without differences of spelling.
+The coordinator uses this to draft a job and to forecast refusals.
 """
 
 from collections.abc import Iterable

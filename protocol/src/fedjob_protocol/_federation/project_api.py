@@ -1,8 +1,7 @@
 """Messages about projects, between a hub and its researchers, its coordinator and its runner.
 
-The *hub* is a federation's server. A researcher submits a signed *request* for one analysis of a project, and the hub
-queues it. The *runner*, which is ``fedjob federation serve`` or the operator, polls that queue and runs an ordinary job
-for each request. An answer's *tag* changes whenever its content does.
+A researcher submits a signed request for one analysis of a project, and the hub queues it. The runner polls that queue
+and runs an ordinary job for each request.
 """
 
 from datetime import date

@@ -1,4 +1,4 @@
-"""A *project*: a purpose, columns, sites, researchers and an end, which each site approves once for many analyses.
+"""A project: a purpose, columns, sites, researchers and an end, which each site approves once for many analyses.
 
 The coordinator writes a `Proposal`. The hub adds the researchers' keys, and each site approves the digest of the
 resulting `Project`. A later proposal of the same name is an *amendment*, and is approved again.

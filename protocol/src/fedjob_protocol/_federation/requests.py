@@ -1,4 +1,4 @@
-"""A researcher's signed *request* for one analysis in a project. Each site checks it, so a hub cannot forge one."""
+"""A researcher's signed request for one analysis in a project. Each site checks it, so a hub cannot forge one."""
 
 from datetime import timedelta
 from typing import Annotated, Final, TypeAlias

@@ -1,8 +1,4 @@
-"""Paths, headers and ports of a hub, the server that the sites of a federation join.
-
-Each site runs an *agent*, which polls the hub, and starts a client, its *member*, for each job that the site approves.
-The *coordinator* runs the hub and submits the jobs.
-"""
+"""Paths, headers and ports of a hub."""
 
 from typing import Final
 

@@ -1,9 +1,7 @@
 """Messages between an agent and its hub. They ignore unknown fields, since each site upgrades when it likes.
 
-The *hub* is a federation's server. An *agent* speaks for one site: it joins once with an `Invitation`, logs in by
-signing a `Challenge`, and then polls for a `Notice` of jobs. For an approved job, it starts a client, its *member*.
-``analysis`` is the digest of all that a job may ask of a site, and ``keys`` that of the list of the sites' public keys.
-A notice's *tag* changes whenever its content does.
+An agent speaks for one site: it joins once with an `Invitation`, logs in by signing a `Challenge`, and then polls for a
+`Notice` of jobs. For an approved job, it starts a member.
 """
 
 from datetime import timedelta

@@ -1,7 +1,7 @@
 """Compare the units that sites state for the columns of a job. Their sums would add pounds to kilograms.
 
 The coordinator's command line does so before it submits a job, and the hub before it lets a site take part. Both know
-only the sites' offers in the catalogue. Columns are matched by *key*, their name without differences of spelling.
+only the sites' offers in the catalogue. Columns are matched by key.
 """
 
 import re

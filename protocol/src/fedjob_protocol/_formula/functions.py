@@ -6,7 +6,7 @@ the aggregator use the other functions to read a call.
 
 In ``cut(age, c(0, 50, 100))``, ``age`` is the *operand*, which has a value in each row, and the numbers are *literals*.
 The result is a *factor*, a categorical variable, with the *levels* ``(0,50]`` and ``(50,100]``. The first level is the
-*reference*. A *key* is the normalised spelling of a column's name or of a value.
+*reference*.
 """
 
 import math

@@ -1,7 +1,6 @@
 """Expand the tree of a model formula to its terms, as R's ``terms.formula`` does.
 
-A *variable* is an expression with a value in each row, such as ``log(crp)``. A *term* is a set of variables, and the
-operators after the ``~`` are an algebra of such sets::
+A term is a set of variables, and the operators after the ``~`` are an algebra of such sets::
 
     a * b            a + b + a:b
     a / b            a + a:b
@@ -10,7 +9,7 @@ operators after the ``~`` are an algebra of such sets::
 
 The *specials* ``offset()``, ``strata()``, ``cluster()`` and ``(1 | .site)`` are written as terms, but have no
 coefficient. `expand` runs when a manifest is validated, and again when the columns that ``.`` stands for are known.
-The *key* of a column or a variable is its normalised spelling, so that ``log(CRP)`` and ``log(crp)`` are the same.
+Columns and variables are matched by key, so ``log(CRP)`` and ``log(crp)`` are the same.
 """
 
 from collections.abc import Iterable, Sequence

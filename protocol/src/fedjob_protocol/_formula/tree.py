@@ -1,8 +1,7 @@
 """The syntax tree of a model formula or of a condition, and its way back to text.
 
 The parser builds the tree, and sites receive it in place of the text that the user wrote. ``log(Age) + 1`` is a call of
-``+`` with two arguments: a call of ``log`` on the column ``Age``, and the number 1. The *key* of a column is its
-normalised name, here ``age``, under which sites with different spellings agree.
+``+`` with two arguments: a call of ``log`` on the column ``Age``, and the number 1. The key of that column is ``age``.
 """
 
 import re

@@ -1,12 +1,10 @@
 """Messages of the client's ``/v1`` API.
 
-The operator posts a *task*, and polls its *view* by posting it again. A task is identified by job, round, base model
-and settings, and not by its *destination*, the attempt to which the result goes. So after a failed attempt, a client
-uploads again without training again.
+The operator posts a task, and polls its *view* by posting it again. A task is identified by job, round, base model and
+settings, and not by its destination. So after a failed attempt, a client uploads again without training again.
 
-The *base* is the committed model that a task starts from; in `Meaning`, it is a frozen pretrained model. A *term* is
-a number that rises when another operator or aggregator takes over, and a *boot id* names one run of the aggregator. The
-last four classes, from `SurveyedClient` on, only count examples, and are not part of the survey of tables.
+In `Meaning`, the base is a frozen pretrained model, and not the committed model that a task starts from. The last four
+classes, from `SurveyedClient` on, only count examples, and are not part of the survey of tables.
 """
 
 from enum import StrEnum

@@ -1,7 +1,7 @@
-"""Messages of a host: a client program that holds a range of clients, and works for one of them at a time.
+"""Messages of a host, which holds a range of clients, and works for one of them at a time.
 
 A host also answers ``/v1/info`` and ``/v1/init``, as its first client. It may add up the updates of its clients by the
-round's `SumRule`, and upload that *partial sum* in their place.
+round's `SumRule`, and upload that partial sum in their place.
 """
 
 from typing import Annotated, Final

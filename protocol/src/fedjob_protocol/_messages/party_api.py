@@ -1,8 +1,7 @@
-"""Messages of the ``/v1/secure`` API of a party: a client, or a host of many. Every request is idempotent.
+"""Messages of the ``/v1/secure`` API of a party. Every request is idempotent.
 
-The operator leads each party through a secure sum. The party first computes its input. It then gets the *roster*, the
-list of all parties, and masks the input. At last it gets the *seal*, a digest of that sum, and reveals the seed of its
-own mask.
+The operator leads each party through a secure sum. The party first computes its input. It then gets the roster, and
+masks the input. At last it gets the seal, and reveals the seed of its own mask.
 """
 
 from typing import Annotated

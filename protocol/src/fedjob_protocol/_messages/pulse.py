@@ -1,6 +1,6 @@
 """The sign of life that a client sends to its aggregator, and the time limits by which its absence is judged.
 
-A *pulse* is a request without a body. It comes from a small process beside the client, so it goes on while a trainer
+A pulse is a request without a body. It comes from a small process beside the client, so it goes on while a trainer
 holds the interpreter, and stops when the client is frozen or cut off. A *run* identifies one start of a client.
 """
 

@@ -1,11 +1,9 @@
-"""Messages of the queries within a round, between a party and the aggregator. A party is a client, or a host.
+"""Messages of the queries within a round, between a party and the aggregator.
 
-Its message 0 is `Joining`. Message k is its answer to query k: little-endian int64, under masks with a final zero. The
-response to each is the next query: the length of a `Posed` in 4 bytes, that JSON, and its arrays in float64.
+A party's message 0 is `Joining`. Message k is its answer to query k: little-endian int64, under masks with a final
+zero. The response to each is the next query: the length of a `Posed` in 4 bytes, that JSON, and its arrays in float64.
 
-A *query* is an algorithm's question to all sites, such as one for each level of a tree. A *host* is a process with many
-clients. Under secure aggregation, answers are masked, the *roster* lists all parties, and the total of the final zeros
-shows whether the masks have cancelled.
+Under secure aggregation, the total of the final zeros shows whether the masks have cancelled.
 """
 
 from typing import Annotated, Final

@@ -1,8 +1,7 @@
 """Messages between the aggregator and its members, and about their training sessions.
 
-A member is a client that was started elsewhere and registered. It fetches the operator's requests from the aggregator,
-and sends the answers there. A *session* is one training that a person requests from ``fedjob server``, with a fixed
-number of *slots* for members. A *boot id* names one run of a member's program.
+A member fetches the operator's requests from the aggregator, and sends the answers there. A session of
+``fedjob server`` has a fixed number of slots for members.
 """
 
 from datetime import datetime

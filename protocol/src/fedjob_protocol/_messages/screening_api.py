@@ -1,7 +1,7 @@
 """Messages of the *screening*, in which the sites of a project decide together whether an analysis may run.
 
 A project's *ledger* lists the expressions that its analyses have summed so far. It has no data, and every site keeps a
-copy. A site's *cohort* is its frozen table for the project.
+copy.
 """
 
 from typing import Annotated, Final

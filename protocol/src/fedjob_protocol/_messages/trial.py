@@ -1,8 +1,8 @@
 """The options that ``fedjob try`` passes to the client program.
 
 A *trial* trains one client once, without a job, to find mistakes in the user's trainer early. That client knows only
-its own configuration, so these messages tell it what the rest of the job would demand. A *host* is a process that runs
-several clients. A *leak* is state that passes from one of them to the next, for example through a global variable.
+its own configuration, so these messages tell it what the rest of the job would demand. A *leak* is state that passes
+from one client of a host to the next, for example through a global variable.
 """
 
 from fedjob_protocol._tables.preparation import Preparation

@@ -1,6 +1,6 @@
-"""Exact sums of updates, for the aggregator and for hosts, the processes with many clients.
+"""Exact sums of updates, for the aggregator and for hosts.
 
-To *fold* an update is to round each value to a multiple of 2^-scaleBits, multiply it by the client's weight, and add it
+To fold an update is to round each value to a multiple of 2^-scaleBits, multiply it by the client's weight, and add it
 to a 64-bit integer. Integer sums do not depend on the order of arrival, so neither does the model. All tensors share
 one flat array of shape (elements,). `Accumulator.quotients` divides it into the weighted mean when the round is
 committed.

@@ -1,7 +1,7 @@
-"""Limit the L2 norm of an update before it is added to a round's sums, or *folded*.
+"""Limit the L2 norm of an update before it is added to a round's sums.
 
 With the limit 1, the update (3, 4) has the norm 5, and is added as (0.6, 0.8). The aggregator clips single uploads, and
-a process with many clients clips those that it adds itself. Both use these functions, so the model has the same bits.
+a host clips those that it adds itself. Both use these functions, so the model has the same bits.
 """
 
 import math

@@ -1,7 +1,7 @@
 """A site's rules on the data set that a job names: that it is offered, in which format, and for which purpose.
 
-Each rule takes the job and the site's *terms*, the facts of its policy, and yields the reasons to refuse. No file is
-read, so both a site and the coordinator's forecast apply these rules. In messages, a *member* is a site's client.
+Each rule takes the job and the site's terms, and yields the reasons to refuse. No file is read, so both a site and the
+coordinator's forecast apply these rules.
 """
 
 from collections.abc import Iterator, Mapping

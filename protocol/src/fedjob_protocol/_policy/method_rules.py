@@ -1,9 +1,7 @@
 """A site's rules on the method of a job: its workload, algorithm, trainer, length of training, and model.
 
-Each rule takes the job and the site's *terms*, the facts of its policy, and yields the reasons to refuse. Algorithms
-and trainers are compared by name, before anything is imported. Both a site and the coordinator's forecast apply these
-rules. A *workload* is a kind of job with further rules of its own, such as a study. The *traits* of an algorithm are
-its declared needs, such as memory at each site.
+Each rule takes the job and the site's terms, and yields the reasons to refuse. Algorithms and trainers are compared by
+name, before anything is imported. Both a site and the coordinator's forecast apply these rules.
 """
 
 from collections.abc import Collection, Iterator, Sequence

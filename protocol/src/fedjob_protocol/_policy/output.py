@@ -1,8 +1,7 @@
 """The form in which the engine and each workload declare what leaves a site.
 
-An *output* is one kind of figure that a site sends. Its declaration has its row in the manual's page "What leaves a
-site", and a function that words it for one job. The consent screen, ``fedjob-client check`` and the audit log print
-the lines of that function. A *workload* is a kind of job, such as a study; the *engine* is the code that serves all.
+An output's declaration has its row in the manual's page "What leaves a site", and a function that words it for one job.
+The consent screen, ``fedjob-client check`` and the audit log print the lines of that function.
 """
 
 from collections.abc import Callable, Iterable, Iterator

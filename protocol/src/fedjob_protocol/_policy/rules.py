@@ -1,4 +1,4 @@
-"""Decide from a job and a site's *terms*, the facts of its policy, why the site refuses the job.
+"""Decide from a job and a site's terms why the site refuses the job.
 
 `objections` has two callers. A site passes the terms of its policy, and refuses with the first objection. The
 coordinator's command line passes the terms that the catalogue shows, and prints all objections as a forecast, before

@@ -2,7 +2,7 @@
 
 Each output has its row in the manual, which ``make generate`` writes, and a function that words it for one job. The
 consent screen, ``fedjob-client check`` and the audit log all print `what_leaves` and `caveats`, so these depend on no
-row of the site. A *workload*, a kind of job such as a study, declares its own outputs in its ``policy.py``.
+row of the site. A workload declares its own outputs in its ``policy.py``.
 
 Each group below follows the functions that word its outputs. A function yields no line if the job does not get that
 output. The names in backticks, such as ``join``, are the values of ``task`` in the audit log.

@@ -1,11 +1,10 @@
 """The questions that a site asks a workload about a job: the base class of the part ``policy``.
 
-A workload is a kind of job with a folder of its own. Its ``policy.py`` says why a site refuses such a job, which
-columns the job reads, and how to describe it to the site's people. The coordinator's forecast and a federation's hub
-load that file too, so it imports only the protocol, no NumPy, and reads no file.
+A workload's ``policy.py`` says why a site refuses such a job, which columns the job reads, and how to describe it to
+the site's people. The coordinator's forecast and a federation's hub load that file too, so it imports only the
+protocol, no NumPy, and reads no file.
 
-A site's *terms* are the facts of its policy. A job is *permitted* once it has passed all of the site's rules. The *key*
-of a column is its normalised name.
+A job is *permitted* once it has passed all of the site's rules.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need

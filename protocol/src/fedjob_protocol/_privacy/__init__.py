@@ -3,8 +3,8 @@
 Start with `settings`, which is ``spec.privacy``. The other modules have three subjects:
 
 - Access: `credentials`, `certificates` and `tls` derive all tokens and keys from one key of the job.
-- Secure sums, in which each *party* (a pod or a site) hides its input under *masks* that cancel in the total:
-  `secure_api`, then `identities`, `masks` and `masked_arrays`.
+- Secure sums, in which each party hides its input under *masks* that cancel in the total: `secure_api`, then
+  `identities`, `masks` and `masked_arrays`.
 - Differential privacy: `noise` draws it, and `accountant` computes the epsilon that it spends.
 
 This folder imports only `_numerics`, `_codes` and `wire`. Only `noise` and `masked_arrays` need NumPy.

@@ -9,9 +9,6 @@ aggregator's table of permissions is in `fedjob_aggregator._http.access`.
 
 With one token per job, a client could act as another; derived credentials prevent that, and need no storage. A job that
 starts from another job's model gets a credential that opens only that model.
-
-A *member* is a client that registers from outside the cluster; its *boot id* names one run of it. A *host* is a pod
-with many clients. A *hub* is the server that connects the sites of a federation to their jobs.
 """
 
 import hmac

@@ -1,4 +1,4 @@
-"""The lasting keys of a party in secure sums: a pod or a site that contributes a masked input.
+"""The lasting keys of a party in secure sums.
 
 A party's *identity* is its public Ed25519 key. With it, the party signs the statement (`Ready`) that announces its
 input and its fresh key for one attempt, so the coordinator cannot exchange that key. A *tag* is a keyed hash of the

@@ -1,9 +1,8 @@
 """Mask and unmask the updates of a secure sum, which are arrays of integers modulo 2^64.
 
-A *mask* is a stream of random integers that follows from a key. Each party calls `masked_blocks` before its upload.
-The masks that pairs of parties share cancel in the total. The aggregator removes the rest, each party's *self mask*,
-with `unmask_array` once the parties have revealed its seed. Every input ends with a zero, whose total shows whether all
-masks are gone.
+Each party calls `masked_blocks` before its upload. The masks that pairs of parties share cancel in the total. The
+aggregator removes the rest, each party's self mask, with `unmask_array` once the parties have revealed its seed. Every
+input ends with a zero, whose total shows whether all masks are gone.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -11,8 +11,7 @@ For example, modulo 100, let the pairs AB, AC and BC share the masks 40, 75 and 
     C       1       + 33        - 75 - 12    47
 
 The total is 23. Once all inputs have arrived, the parties reveal the *seeds* of their self masks, and 23 - (20 + 61 +
-33) is 9, the sum of the inputs. The *roster* lists the parties with their public keys. *Wide* vectors have 256 bits for
-each value, while updates of a model have 64.
+33) is 9, the sum of the inputs. *Wide* vectors have 256 bits for each value, while updates of a model have 64.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,10 +1,10 @@
 """Messages of secure sums, and the digests that bind them.
 
-A secure sum gives the total of several *parties*, pods or sites, and hides each one's input:
+A secure sum gives the total of several parties and hides each one's input:
 
-1. Each party signs `Ready`, with a fresh public key. The list of these statements is the *roster*.
+1. Each party signs `Ready`, with a fresh public key. The list of these statements is the roster.
 2. Each party derives masks from the roster, and sends its masked input.
-3. The operator stores the *seal*, a digest of the parties and their inputs.
+3. The operator stores the seal.
 4. Each party reveals the seed of its own mask, and these `Seeds` unmask the total.
 
 A party reveals under only one seal for each job, purpose and round. Otherwise two totals could differ by one input.

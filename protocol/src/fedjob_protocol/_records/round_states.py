@@ -3,8 +3,7 @@
 A round goes open -> committing -> committed -> evaluated; a masked sum has masking and unmasking after open. All
 transitions are in this file; any other is a bug.
 
-A *report* is an update that was verified and added. Under secure aggregation, the *roster* lists the *parties*, the
-processes that send masked inputs. At the end, each reveals the seed of its *self mask*, so that the sum can be read.
+Under secure aggregation, each party at last reveals the seed of its self mask, so that the sum can be read.
 """
 
 from enum import StrEnum

@@ -1,6 +1,5 @@
 """Look up built-in algorithms, models, data sets and workloads by name, without importing them.
 
 Start with `workloads`, the only way from a program to a workload. `builtin` is the table, which ``make generate``
-writes. *Traits* are the facts about an algorithm or a model by which programs decide. This folder needs no NumPy, and
-may import `algorithms` and the folders below it.
+writes. This folder needs no NumPy, and may import `algorithms` and the folders below it.
 """

@@ -1,7 +1,6 @@
 """Facts about a job's algorithm that programs need without importing it.
 
-Its *traits* tell the engine how to run it, for example whether it trains or needs all sites. Those of built-in
-algorithms come from a generated table, which also has the classes of their parameters.
+The traits of built-in algorithms come from a generated table, which also has the classes of their parameters.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,6 @@
 """The traits of a job's model, known without importing it.
 
-*Traits* are the facts by which programs decide, such as the kind of a model's outcome. They come from a generated
-table, since the operator has neither NumPy nor the models' code.
+They come from a generated table, since the operator has neither NumPy nor the models' code.
 """
 
 from typing import Final

@@ -1,7 +1,7 @@
 """How a manifest names the user's code, and how it declares the traits of an algorithm.
 
-The name is ``module:Class``; a trainer can also be a script, such as ``train.py``. The *traits* are the facts by which
-the operator runs an algorithm. The manifest has to repeat them, since the operator never imports the class.
+The name is ``module:Class``; a trainer can also be a script, such as ``train.py``. The manifest has to repeat the
+traits, since the operator never imports the class.
 """
 
 import json

@@ -5,7 +5,7 @@ This module imports next to nothing: the imports of a program take seconds, and 
 ``python -m fedjob_protocol._runtime.lifeline MODULE …`` runs a module that needs its standard input for something else.
 On Windows, the id of the parent comes before the module.
 
-A parent that is killed cannot stop its children. So a child watches its standard input, the *lifeline*, and stops when
+A parent that is killed cannot stop its children. So a child watches its standard input, the lifeline, and stops when
 that closes.
 """
 

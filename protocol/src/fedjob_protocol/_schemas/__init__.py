@@ -1,6 +1,10 @@
-"""The parameters, messages and results of a *study*, which is a job with a model formula.
+"""The parameters, messages and results of a study, which is a job with a model formula.
 
-They are in the protocol, and not with the studies' code, because manifests, messages and round logs contain them. So a
-field is never renamed, and the docstrings of their classes and fields appear in the generated references. These modules
-import ``_formula`` and the folders below it, and no NumPy. Start with `study_parameters`.
+A study's *subset* is the condition that selects its rows, and its *inputs* are the values that decide its result, but
+which the survey does not compare. An *arm* is one level of the treatment, and a *gap* is a missing value. A *competing*
+event rules out the studied one.
+
+These schemas are in the protocol, and not with the studies' code, because manifests, messages and round logs contain
+them. So a field is never renamed, and the docstrings of their classes and fields appear in the generated references.
+These modules import ``_formula`` and the folders below it, and no NumPy. Start with `study_parameters`.
 """

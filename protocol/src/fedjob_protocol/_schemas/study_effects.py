@@ -1,8 +1,8 @@
 """The stored effects of a study's treatment, the curves of its splines, and the covariance of its coefficients.
 
-The parameter ``effect`` names the *treatment*, whose values are the *arms*; the first is the reference. A
-*standardised* mean is the model's average prediction if all rows had one arm. A *modifier* is a variable that interacts
-with the treatment, and its levels are *subgroups*. Counts are true here, and the report hides small ones.
+The parameter ``effect`` names the *treatment*; its first arm is the reference. A *standardised* mean is the model's
+average prediction if all rows had one arm. A *modifier* is a variable that interacts with the treatment, and its levels
+are *subgroups*. Counts are true here, and the report hides small ones.
 """
 
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
 """The *equation* of a study's fitted model: all that is needed to predict for new rows, but no count and no row.
 
 ``ill ~ arm * log(crp)`` reads the *inputs* ``arm`` and ``crp``, computes the *variables* ``arm`` and ``log(crp)``, and
-adds up four *summands*. Columns and levels appear as *keys*, their normalised spellings.
+adds up four *summands*. Columns and levels appear as keys.
 """
 
 import math

@@ -1,11 +1,11 @@
-"""List the *inputs* of a study: the values that decide its result, but which the survey of tables does not compare.
+"""List the inputs of a study: the values that decide its result, but which the survey of tables does not compare.
 
 Before round 1, the survey compares the sites' plain columns in the analysed rows. It would not notice that one site
 has ``age`` in months if only the subset ``age >= 18`` reads it, nor a wrong date in ``I(end - start)``. So each site
 also describes these inputs. Operator and sites derive the list alike from the study's parameters.
 
-A *study* is a job with a model formula, and its *subset* the condition that selects the rows. An expression is
-*computed* unless it has the unchanged values of one column, its *source column*, as ``age`` and ``factor(arm)`` have.
+An expression is *computed* unless it has the unchanged values of one column, its *source column*, as ``age`` and
+``factor(arm)`` have.
 """
 
 from collections.abc import Iterator, Mapping

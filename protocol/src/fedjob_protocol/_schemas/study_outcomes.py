@@ -1,7 +1,7 @@
 """The messages by which a study compares its outcomes, and the rows that lack them, between arms and between sites.
 
-A *study* is a job with a model formula, and may have several models. A *gap* is a missing outcome. An *arm* is one
-level of the treatment. All counts are of patients, and are rounded down to multiples of the site's ``minCell``.
+A study may have several models. All counts are of patients, and are rounded down to multiples of the site's
+``minCell``.
 """
 
 from typing import Annotated, Final

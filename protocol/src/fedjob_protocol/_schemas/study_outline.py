@@ -1,8 +1,7 @@
 """The *outline*: the message in which a site describes the inputs of a study, so that sites can be compared.
 
-A *study* is a job with a model formula, and its *subset* the condition that selects the rows. The *inputs* are the
-columns of the subset, the dates, and the computed terms. A site sends its outline before round 1, and the operator
-warns of different units or codes.
+The inputs are the columns of the subset, the dates, and the computed terms. A site sends its outline before round 1,
+and the operator warns of different units or codes.
 
 The survey of tables has exact sums over the rows of the subset. Subtracting them from exact sums or counts over all
 rows would reveal the excluded rows, which may be few. So an outline has only flags and rounded quartiles.

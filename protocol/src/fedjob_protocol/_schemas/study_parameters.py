@@ -1,7 +1,7 @@
-"""Check the settings of a study (a job with a model formula) against each other, and resolve its models.
+"""Check the settings of a study against each other, and resolve its models.
 
-The operator validates a manifest with `StudyParameters`, and the sites receive them. A study with ``models`` is a
-*plan*. Each of its models *resolves* to the parameters of a study with one model.
+The operator validates a manifest with `StudyParameters`, and the sites receive them. A study with ``models`` is a plan.
+Each of its models resolves to the parameters of a study with one model.
 """
 
 from collections.abc import Iterable, Mapping

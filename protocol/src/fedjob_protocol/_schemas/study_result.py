@@ -1,11 +1,11 @@
-"""The results of a study (a job with a model formula), as the aggregator writes them into the round log.
+"""The results of a study, as the aggregator writes them into the round log.
 
 `StudyResult`, at the end, is the whole; reports and the Python API read it. Counts are true here, and the report hides
-small ones. Columns and their levels appear as *keys*, which are normalised spellings, and sites as `site_level`. The
-report replaces both by the names that the sites use.
+small ones. Columns and their levels appear as keys, and sites as `site_level`. The report replaces both by the names
+that the sites use.
 
-``by`` is the study's parameter for the column whose groups are compared, such as the treatment. *Table 1* describes the
-patients in these groups. A *gap* is a missing value. A coefficient is *aliased* if its column follows from others.
+``by`` is the study's parameter for the column whose groups are compared, such as the treatment. A coefficient is
+*aliased* if its column follows from others.
 """
 
 import re

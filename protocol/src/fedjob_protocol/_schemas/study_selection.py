@@ -1,7 +1,7 @@
 """The columns that a site reads for one model of a study, and the *variables* that it computes from them.
 
 For ``ill ~ log(crp)`` with the subset ``age >= 18``, it reads ``ill``, ``crp`` and ``age``, and a row is left out if
-``ill`` or ``log(crp)`` is missing. Columns are named by their *keys*, which are normalised spellings.
+``ill`` or ``log(crp)`` is missing. Columns are named by their keys.
 """
 
 from collections.abc import Iterable

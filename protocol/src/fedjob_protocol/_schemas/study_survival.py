@@ -1,7 +1,7 @@
 """The stored results of a time to an event beyond its curves: follow-up, stated times, periods and competing risks.
 
-They are fields of `StudyResult`, so counts are true, and levels are normalised spellings. A *competing* event rules out
-the studied one; these are the two *causes*. A *group* is a level of ``by``, or ``None`` for all rows.
+They are fields of `StudyResult`, so counts are true, and levels are normalised spellings. The studied and the competing
+event are the two *causes*. A *group* is a level of ``by``, or ``None`` for all rows.
 """
 
 from fedjob_protocol._schemas.study_terms import Effect, HypothesisTest, Part

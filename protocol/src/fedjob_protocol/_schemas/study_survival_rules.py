@@ -1,7 +1,7 @@
 """Check the settings of a study that concern a time to an event: ``competing``, ``times``, ``periods`` and Fine-Gray.
 
-`StudyParameters` calls `check_survival` for each model, so a combination without a valid result is refused before
-round 1. A *competing* event rules out the studied one. The *grid* is the step to which ``timeGrid`` rounds times.
+`StudyParameters` calls `check_survival` for each model, so a combination without a valid result is refused before round
+1. The *grid* is the step to which ``timeGrid`` rounds times.
 """
 
 from fedjob_protocol._formula.terms import Formula, Term

@@ -1,8 +1,8 @@
 """Compare the sites' tables under secure aggregation, where nobody sees the summary of a single site.
 
-After the survey, the operator sends each site the pooled figures. The site compares its own summary with them, and
-adds a 1 for each finding, a *flag*, to a second secure sum. So the job learns that some site seems to have another
-unit or code, and only that site's log says which. The *schema* is the list of declared columns, which fixes the layout.
+After the survey, the operator sends each site the pooled figures. The site compares its own summary with them, and adds
+a 1 for each finding, a *flag*, to a second secure sum. So the job learns that some site seems to have another unit or
+code, and only that site's log says which.
 """
 
 from collections import defaultdict

@@ -2,8 +2,8 @@
 
 Pooled metrics are means, weighted by examples. A mean of the sites' AUCs is not the AUC of all examples, so built-in
 trainers also send the sums behind their metrics; if all sites do, metrics from these sums replace the means. Under
-secure aggregation the answers are *masked*, and the operator sees only totals. Each *party*, a process that answers for
-its clients, then first announces the names of its custom metrics. The *roster* lists these announcements.
+secure aggregation the answers are masked, and the operator sees only totals. Each party then first announces the names
+of its custom metrics. The roster lists these announcements.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -2,11 +2,6 @@
 
 The operator sends the question of an `Inquiry`. Each client calls ``check_disclosure`` and ``contribute`` with its
 `StatisticSite`. The operator then calls ``update``, which sets the result or a new question.
-
-Under secure aggregation, answers are *masked*: they are vectors of integers of which only the total can be read. A
-*party* is a process that sends one such vector for its clients, and the *roster* lists the parties.
-
-A *channel* is one named part of an answer. The *survey* is the first statistic: it summarises the sites' tables.
 """
 
 from abc import abstractmethod

@@ -1,8 +1,8 @@
 """List the statistics: the exchanges between rounds whose small answers go to the operator.
 
 Clients look up the statistic of a request in `STATISTICS`, by its purpose. The operator asks `survey_checks` what
-follows a job's *survey*, the summary of the sites' tables. A new statistic needs a member of `Purpose`, and an entry
-here or in a *part*: the file ``statistics.py`` of a workload, such as the studies.
+follows a job's survey. A new statistic needs a member of `Purpose`, and an entry here or in a workload's
+``statistics.py``.
 """
 
 from collections.abc import Iterator, Mapping

@@ -2,8 +2,8 @@
 
 A client with accuracy 0.8 on 50 examples adds 40, in fixed point, to ``mean/accuracy`` and 50 to ``weight/accuracy``.
 If the metric is not finite, it adds 1 to ``lost/accuracy`` instead. ``sum/…`` holds the sums behind built-in metrics,
-``pooled`` counts the clients that have these, and ``clients`` counts all. A *party* is a process that sends one vector.
-It announces the names of its custom metrics first, so that all vectors have one layout.
+``pooled`` counts the clients that have these, and ``clients`` counts all. A party announces the names of its custom
+metrics first, so that all vectors have one layout.
 """
 
 from collections import Counter

@@ -1,10 +1,8 @@
 """The survey of tables, which the operator runs before round 1.
 
-Each site summarises its columns. The pooled summaries give the warnings about sites that differ, and the
-*preparation*: the means, scales and levels by which all sites encode their rows. Under secure aggregation the answers
-are *masked*, so the operator sees only their totals. Each site then also sends its *schema*, the declared columns
-without figures, which fixes the layout of the sums. A *party* is a process that sends one masked answer for all its
-clients, and the *roster* lists the parties.
+Each site summarises its columns. The pooled summaries give the warnings about sites that differ, and the preparation.
+Under secure aggregation the answers are masked, so the operator sees only their totals. Each site then also sends its
+schema, which fixes the layout of the sums.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,10 +1,8 @@
 """Messages of ``POST /v1/steps``, by which the operator asks a client or a host for any step of an algorithm.
 
-The operator posts a `StepTask`, and gets a `StepView`. A *host* is a process with several clients. The step is either a
-*round*, whose answers are uploaded to the aggregator, or a *statistic*, such as a survey or an evaluation, whose
-answers come back in the view. The operator decides on statistics; only a round changes the model, and needs a commit.
-
-Under secure aggregation, a step is *masked*: each process, a *party*, hides its answers in a sum over all parties.
+The operator posts a `StepTask`, and gets a `StepView`. The step is either a round, whose answers are uploaded to the
+aggregator, or a statistic, such as a survey or an evaluation, whose answers come back in the view. The operator decides
+on statistics; only a round changes the model, and needs a commit.
 """
 
 from typing import Annotated, Any, Final, Self

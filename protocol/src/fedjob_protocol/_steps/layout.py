@@ -1,7 +1,7 @@
-"""Map the channels of a round, the named values that an algorithm asks for, to the tensors of one upload.
+"""Map the channels of a round to the tensors of one upload.
 
 A `Mean` is averaged over the sites, a `Sum` is added up, and `Each` keeps the sites' values apart. A channel without a
-shape has the tensors of the model. The algorithm's *traits* are its declared needs, which limit the channels.
+shape has the tensors of the model. The algorithm's traits limit the channels.
 
 A site calls `Layout.pack` on its values, and the aggregator `Layout.unpack` on their totals. For a model with the
 tensors ``w`` and ``b``, the channels ``{"update": Mean(), "rows": Sum()}`` become ``update/w`` and ``update/b`` in

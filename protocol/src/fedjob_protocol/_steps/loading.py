@@ -1,8 +1,8 @@
 """Create the strategy or algorithm that ``spec.strategy`` names, for the aggregator and for clients.
 
 The name is a built-in one, such as ``FedAvg``, a user's ``module:Class``, or an entry point of an installed package.
-The manifest declares the *traits* of a custom algorithm, the facts by which the operator runs it, and `load` refuses a
-class with other traits. The operator never imports this module, since it may run the user's code.
+The manifest declares the traits of a custom algorithm, and `load` refuses a class with other traits. The operator never
+imports this module, since it may run the user's code.
 """
 
 import json

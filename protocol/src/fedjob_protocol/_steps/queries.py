@@ -1,8 +1,8 @@
 """The queries of a round, without I/O: the checks of a query and of an answer, and the run of the generator.
 
-A *query* is a question to all sites within a round, which each answers with integers. `Algorithm.queries` is a
-generator that yields a query, and receives the total of the answers. The aggregator drives it through `QueryRun`. Each
-site checks the query again, and checks its answer before sending it.
+Each site answers a query with integers. `Algorithm.queries` is a generator that yields a query, and receives the total
+of the answers. The aggregator drives it through `QueryRun`. Each site checks the query again, and checks its answer
+before sending it.
 """
 
 import math

@@ -1,8 +1,8 @@
-"""Encode a query, an algorithm's question within a round, on its way from the aggregator to the sites.
+"""Encode a query on its way from the aggregator to the sites.
 
 The bytes are the length of the head in 4 bytes, the head (`Posed`) as JSON, and then the query's arrays in float64, all
 little-endian. A head without a shape says that the queries have ended. Under secure aggregation, the first head also
-has the *roster*, the list of all parties with their keys.
+has the roster, the list of all parties with their keys.
 """
 
 import math

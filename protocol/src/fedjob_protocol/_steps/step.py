@@ -1,9 +1,9 @@
 """One round of an algorithm, without I/O: the half of a site, and that of the aggregator.
 
 Both create a `RoundStep` from the committed state. A site calls `answer` for the tensors to upload. The aggregator
-calls `finish` with their totals, and commits the result. If the algorithm has *queries*, questions within the round,
-then `next_query` at the aggregator and `answer_query` at the sites alternate before that. The algorithm may be a
-user's, so all that it returns is checked. Its *traits* are what it declares about itself, such as whether it trains.
+calls `finish` with their totals, and commits the result. If the algorithm has queries, then `next_query` at the
+aggregator and `answer_query` at the sites alternate before that. The algorithm may be a user's, so all that it returns
+is checked.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,8 +1,8 @@
 """Find the user's code in the traceback of an exception.
 
 When a user's algorithm fails, the job's status shows one line, such as ``KeyError: 'age' (mine.py, line 12)``. Each
-frame belongs to the *engine* (fedjob's packages), to a library, or to the user. The origin of an exception also decides
-whether a step is retried, and whether a site may pass its text on.
+frame belongs to the engine, to a library, or to the user. The origin of an exception also decides whether a step is
+retried, and whether a site may pass its text on.
 """
 
 import sys

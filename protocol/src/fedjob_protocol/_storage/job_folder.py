@@ -1,7 +1,7 @@
 """The format of an aggregator's folder, and the checks that come before any write. Nothing here changes a file.
 
-The folder has the checkpoints, the *round log* with one line of JSON for each round, and the *manifest*, which says
-which checkpoints are committed. A *term* is a number that rises when another operator or leading aggregator takes over.
+The folder has the checkpoints, the round log with one line of JSON for each round, and the *manifest*, which says which
+checkpoints are committed.
 
 Every format keeps its number in the field ``format`` of ``manifest.json``, so that older programs can name it.
 """

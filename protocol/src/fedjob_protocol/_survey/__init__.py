@@ -1,9 +1,13 @@
 """Pool the sites' summaries of their tables, and find the sites that differ.
 
-The *survey* is the exchange before round 1 in which each site sends such a summary. Its result is the *preparation*,
-the encoding of rows that all sites share, and *findings*: errors, warnings and notes. In a *plain* survey the operator
-sees each summary (`mismatches`). In a *masked* one it sees only their sum (`totals`), and sites compare themselves with
+The survey's result is the preparation, and *findings*: errors, warnings and notes. In a *plain* survey the operator
+sees each summary (`mismatches`). In a masked one it sees only their sum (`totals`), and sites compare themselves with
 that (`flags`). Both apply the same `rules`, and word their `warnings` alike.
+
+A *part* is one site's summary of one column, and a *flag* is the name of a finding about it, such as ``sparse``. The
+*design* holds the settings that all sites share. The *blank* is the summary without figures that they share. Sites *are
+apart* if they have files of their own, and not parts of one partition. A value is *rare* at a site if fewer than
+``min_cell`` patients have it, and a *gap* is a missing value.
 
 This folder does no I/O. It may import `_tables`, the traits of models and the strategies. Start with `pooling`.
 """

@@ -3,9 +3,8 @@
 Such an estimate is *confounded* by site: a treatment looks harmful if the site with the sickest patients uses it most.
 
 No site sends anything for this. The sums of the first step give the cross-products of inputs and outcome, and the
-*survey*, the sites' summaries before round 1, has their means by site. Together they give least squares with one
-intercept (*pooled*) and with one for each site (*within*). That is exact for a linear model, and an approximation for
-other families. The *preparation* says how columns became standardised inputs.
+survey has their means by site. Together they give least squares with one intercept (*pooled*) and with one for each
+site (*within*). That is exact for a linear model, and an approximation for other families.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

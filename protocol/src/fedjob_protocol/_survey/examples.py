@@ -1,9 +1,7 @@
 """The findings of a survey of images or texts, whose sites have only their classes to compare.
 
 The survey collects each site's counts by class before round 1. Classes are matched by name, so these functions look for
-misspelt and absent ones. Sites *are apart* if they have files of their own, and not parts of one partition. A site does
-not name a class that is *rare* there, with fewer than ``min_cell`` examples. The *design* holds the settings that all
-sites share.
+misspelt and absent ones. A site does not name a class that is rare there.
 """
 
 from collections.abc import Collection, Iterator, Sequence

@@ -1,8 +1,7 @@
 """Compare the sites' tables under secure aggregation, where the operator sees only totals.
 
-Each site compares its summary with the totals in `site_flags`, and adds a 1 for each finding, a *flag*, to a secure
-sum. The operator turns the counts into warnings in `flagged`. The *blank* is the summary without figures that all
-sites share; it fixes the order of the flags. A *part* is the summary of one column, and a *key* a normalised name.
+Each site compares its summary with the totals in `site_flags`, and adds a 1 for each flag to a secure sum. The operator
+turns the counts into warnings in `flagged`. The blank fixes the order of the flags.
 
 The flags of a column, besides the values of `Sign`, which a site finds in its rows:
 

@@ -1,11 +1,9 @@
 """Find where the tables of the sites differ, from the summaries that they send before round 1.
 
-Each finding names site and column. It is an error if the model would be wrong, and a warning if the sites' patients
-may simply differ. A *part* is one site's summary of one column, and `BySite` holds all parts of a column. Sites *are
-apart* if they have files of their own; sites that partition one file differ by design.
+Each finding names site and column. It is an error if the model would be wrong, and a warning if the sites' patients may
+simply differ. `BySite` holds all parts of a column. Sites that partition one file differ by design.
 
-The *design* holds the settings that all sites share. A *key* is a normalised name, and a *flag* names a finding, such
-as ``sparse``. A summary omits *rare* values, which few patients have; they are *unknown* if no other site names them.
+A summary omits rare values; they are *unknown* if no other site names them.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

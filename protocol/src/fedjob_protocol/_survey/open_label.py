@@ -1,8 +1,8 @@
 """Decide whether a label has classes or values, for a model that takes both and a job that does not say.
 
-*Values* are numbers to predict, as in a regression. Each site applies the rule to its own labels. The *survey*, which
-compares the sites' summaries before round 1, applies it to the labels of all sites. More labels can only turn classes
-into values, so the result does not depend on how the rows are spread.
+*Values* are numbers to predict, as in a regression. Each site applies the rule to its own labels. The survey applies it
+to the labels of all sites. More labels can only turn classes into values, so the result does not depend on how the rows
+are spread.
 
 A summary's ``label_guess`` says who has decided, ``Site`` or ``Survey``. It is ``None`` if the job or the model has.
 """

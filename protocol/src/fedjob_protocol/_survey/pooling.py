@@ -1,11 +1,10 @@
 """Pool the summaries that the sites send before round 1 into one preparation.
 
-The *preparation* says how every site encodes its rows: a pooled mean and scale for each number, and the union of the
-levels for each category. The operator calls `next_question` after each set of answers, and `pool` after the last.
-A further question is needed if a site has rare values that others may name, or drops rows for an unused column.
+The preparation has a pooled mean and scale for each number, and the union of the levels for each category. The operator
+calls `next_question` after each set of answers, and `pool` after the last. A further question is needed if a site has
+rare values that others may name, or drops rows for an unused column.
 
-A *part* is one site's summary of one column, and a *key* a normalised name. The *design* holds the settings that all
-sites share. *Raw* inputs, which trees take, are neither standardised nor filled.
+*Raw* inputs, which trees take, are neither standardised nor filled.
 """
 
 import math

@@ -1,8 +1,7 @@
 """The statistical rules by which one site's column stands out, as with another unit or another spelling.
 
 The operator applies them to the summaries that sites send before round 1. Under secure aggregation, each site applies
-them to itself. A *part* is one site's summary of one column, and a *flag* is the name of a finding about it.
-A *sign* is a finding that the site has made in its rows, and *gaps* are missing values.
+them to itself. A *sign* is a finding that the site has made in its rows.
 
 A site reports no value that fewer than its own ``summary.min_cell`` patients have. `MIN_CELL`, the default of that
 limit, serves here as the fewest rows from which anything is concluded.

@@ -1,8 +1,8 @@
 """A survey as one vector of sums, so that only the totals of all sites are known.
 
-The *survey* summarises the sites' columns before round 1. Under secure aggregation, each site sends its summary as this
-vector, whose entries have names such as ``column/'age'/missing``. Their common prefix is the column's *place*.
-Its layout follows from the *blank*: a summary with the columns and values that the manifest declares, and no figures.
+Under secure aggregation, each site sends its summary as this vector, whose entries have names such as
+``column/'age'/missing``. Their common prefix is the column's *place*. The layout follows from the blank, which has the
+columns and values that the manifest declares.
 """
 
 from collections.abc import Collection, Iterator, Mapping

@@ -1,8 +1,7 @@
 """Word the warnings about sites whose tables differ, alike with and without secure aggregation.
 
 ``sites`` is a list of names as text, or `SOME_SITE` if secure aggregation hides them. Some functions take such a text
-for each *flag*, the name of a finding such as ``sparse``. The ``name`` of a column comes with its quotes. The *design*
-holds the settings that all sites share, and a *gap* is a missing value.
+for each flag. The ``name`` of a column comes with its quotes.
 
 Reports print these warnings, so they quote no rare value.
 """

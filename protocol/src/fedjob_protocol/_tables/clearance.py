@@ -1,4 +1,4 @@
-"""The *clearance*: the terms on which the sites of a project have accepted an analysis, after counting its groups."""
+"""The clearance: the terms on which the sites of a project have accepted an analysis, after counting its groups."""
 
 from typing import Annotated, Final
 

@@ -1,7 +1,6 @@
 """Match the sites' summaries column by column, and pool their counts and moments.
 
-The survey and the report both use this. A *part* is one site's summary of one column. Columns and levels are matched
-by their *keys*, their names without differences of case and spelling.
+The survey and the report both use this. Columns and levels are matched by their keys.
 """
 
 import math

@@ -2,7 +2,7 @@
 
 The operator continues the job while the coefficients are *moving*. There is no result if columns are *collinear*, so
 that one follows from others, or if the outcomes are *separated*: some are predicted perfectly, and a coefficient grows
-without limit. A `Key` is the normalised name of a column or of a level.
+without limit.
 """
 
 from enum import StrEnum

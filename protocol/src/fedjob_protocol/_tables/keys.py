@@ -1,7 +1,7 @@
 """Normalise the names of columns and the values of categories, so that sites which spell them differently match.
 
-The normal form is a *key*. The names ``Age`` and ``AGE`` have the key ``age``, and the values ``Yes``, ``ja`` and
-``1.0`` have the key ``1``. Checkpoints hold keys, so a change here can change digests.
+The normal form is a key. The names ``Age`` and ``AGE`` have the key ``age``, and the values ``Yes``, ``ja`` and ``1.0``
+have the key ``1``. Checkpoints hold keys, so a change here can change digests.
 """
 
 import difflib

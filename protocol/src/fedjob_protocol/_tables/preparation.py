@@ -1,10 +1,10 @@
-"""The *preparation*: how every site converts the rows of its table to the inputs and outcomes of a model.
+"""The preparation: how every site converts the rows of its table to the inputs and outcomes of a model.
 
 A `Feature` is a column, and a `Term` is one input: the feature ``stage`` with the levels a, b and c has the terms
-``stage=b`` and ``stage=c``. A *gap* is a missing value, and the *design* holds the settings that all sites share.
+``stage=b`` and ``stage=c``. The design holds the settings that all sites share.
 
-The preparation is in the metadata of each checkpoint, so the digest covers it. It has only pooled figures and *keys*,
-which are normalised names: the same rows give the same bytes, however their files were saved.
+The preparation is in the metadata of each checkpoint, so the digest covers it. It has only pooled figures and keys: the
+same rows give the same bytes, however their files were saved.
 """
 
 from collections.abc import Mapping, Sequence

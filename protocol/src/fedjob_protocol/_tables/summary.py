@@ -1,12 +1,10 @@
 """All that a site tells about its table. It has no row, no minimum or maximum, and no value that few rows have.
 
-Before round 1, each site answers a `Question` with a `SiteSummary`. The operator compares them in the *survey*, and
+Before round 1, each site answers a `Question` with a `SiteSummary`. The operator compares them in the survey, and
 stores a `TableSurvey`.
 
-A *key* is a name or value without the differences of letter case, blanks and spelling; sites are compared by keys.
-A value is *common* at a site if ``min_cell`` patients have it, and otherwise *rare*. A *gap* is a missing value. A
-*member* is a client that another organisation runs, and a *study* is an analysis with a formula such as ``y ~ .``,
-whose *dot* stands for all other columns.
+Sites are compared by keys. A value is *common* at a site if ``min_cell`` patients have it, and otherwise *rare*. The
+*dot* in a study's formula, as in ``y ~ .``, stands for all other columns.
 """
 
 from enum import StrEnum

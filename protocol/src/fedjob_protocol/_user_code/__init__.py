@@ -3,5 +3,6 @@
 The files come from `git`, or in an `archive` that the command line has packed after following their `imports`. A pod
 works in a copy of them, which `folder` makes. `packages` installs their `requirements`. Start with `preparation`.
 `scripts` finds a trainer that is a script. On one machine, `workspace` gives each client a working folder, as a pod
-does. Nothing here runs the user's code. This folder may import all of the protocol but `_federation`.
+does. The *home* is the project's folder, and an *output* is a file that a client has left in or around it. Nothing here
+runs the user's code. This folder may import all of the protocol but `_federation`.
 """

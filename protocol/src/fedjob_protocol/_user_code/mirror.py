@@ -1,9 +1,9 @@
 """A client's own view of the file system, in which it finds the user's files, and its new files stay apart.
 
-Below its root, a *mirror* repeats the path of the project's folder, the *home*. Each folder on that path holds links to
-the entries of its *source*, so ``data`` and ``../data`` are found. Small folders of the home are repeated in the same
-way. A large one is a single link, so its size costs nothing, until it is *expanded* into a folder of links. Before a
-client writes to a link, `Mirror.detach` replaces that by a file. The outputs of earlier runs are left out.
+Below its root, a *mirror* repeats the path of the home. Each folder on that path holds links to the entries of its
+*source*, so ``data`` and ``../data`` are found. Small folders of the home are repeated in the same way. A large one is
+a single link, so its size costs nothing, until it is *expanded* into a folder of links. Before a client writes to a
+link, `Mirror.detach` replaces that by a file. The outputs of earlier runs are left out.
 """
 
 import os

@@ -1,6 +1,6 @@
-"""The record of the files that clients have left in and around a project's folder, its *home*.
+"""The record of the files that clients have left in and around a project's folder.
 
-Such an *output* may hold one client's data, so no later client may take it for an input. The record is a file in the
+Such an output may hold one client's data, so no later client may take it for an input. The record is a file in the
 home, with a line of JSON for each output. Lines are only appended, so runs side by side need no lock. A file that has
 changed since its line was written is the user's own.
 """

@@ -1,8 +1,8 @@
 """The working folders of all clients of a run or a trial on this machine, from its start to its end.
 
-Pods share no files. Here, each client works in a `Mirror` of the project's folder, the *home*. At the end, its files
-move to the run's folder, and also appear in the home as *outputs*. Some places stay *shared*, such as absolute paths.
-Clients note their writes to those, and their reads of what another has written, which become a warning.
+Pods share no files. Here, each client works in a `Mirror` of the home. At the end, its files move to the run's folder,
+and also appear in the home as outputs. Some places stay *shared*, such as absolute paths. Clients note their writes to
+those, and their reads of what another has written, which become a warning.
 """
 
 import hashlib

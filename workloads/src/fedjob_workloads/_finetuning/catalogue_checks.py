@@ -1,6 +1,6 @@
-"""Check that a site allows a *base*, a pretrained model, before ``fedjob init`` downloads it to draft a job.
+"""Check that a site allows a base before ``fedjob init`` downloads it to draft a job.
 
-The site's *offer* is what it publishes to its federation: its data sets and rules, including the bases that it allows.
+The site's offer lists the bases that it allows.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
-"""Declare the names, parameters and traits of the three models that fine-tune a *base*, a pretrained model.
+"""Declare the names, parameters and traits of the three models that fine-tune a base.
 
 ``make generate`` copies them into the protocol's table of built-ins, from which every program validates a manifest.
-Each model names its trainer only as text, so importing this module needs no PyTorch.
-*Traits* are the facts about a model by which programs decide, and the *hub* is that of Hugging Face.
+Each model names its trainer only as text, so importing this module needs no PyTorch. The hub here is that of Hugging
+Face.
 """
 
 from typing import Annotated, ClassVar

@@ -1,8 +1,8 @@
 """Answer the command line's questions about a fine-tuning job, before it starts.
 
-`DRAFT` takes every ``fedjob init`` with ``--base``, for images or texts on this machine or in a federation. The *base*
-is the pretrained model: a folder, or a name on the model hub. For any manifest, `DRAFT` also checks that the clients
-will find the base, and estimates their memory from its size.
+`DRAFT` takes every ``fedjob init`` with ``--base``, for images or texts on this machine or in a federation. The base is
+a folder, or a name on the model hub. For any manifest, `DRAFT` also checks that the clients will find the base, and
+estimates their memory from its size.
 """
 
 import os

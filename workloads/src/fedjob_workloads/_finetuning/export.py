@@ -1,9 +1,8 @@
 """Write a fine-tuned model as a folder for transformers, for `fedjob model pull --format pretrained`.
 
-A checkpoint may lack the frozen weights of the *base*, the pretrained model. It always lacks the *processor*, the
-base's tokenizer or image processor. A child process adds them, since that needs PyTorch; in a job with a script, that
-script does. This module checks the request, adds the model card, and replaces an earlier folder whole or not at all.
-It never replaces a file that it has not written.
+A checkpoint may lack the frozen weights of the base. It always lacks the processor. A child process adds them, since
+that needs PyTorch; in a job with a script, that script does. This module checks the request, adds the model card, and
+replaces an earlier folder whole or not at all. It never replaces a file that it has not written.
 """
 
 import json

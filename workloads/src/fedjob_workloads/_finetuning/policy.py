@@ -1,8 +1,7 @@
 """A site's rules for fine-tuning: which pretrained model a job may load, from where, and with which sizes.
 
-The pretrained model is the job's *base*. A policy lists the allowed ones in ``bases``, each with an optional revision
-and an optional folder that holds the site's own copy. ``terms`` are the site's settings, in which ``terms.bases`` maps
-each entry to that folder or to ``None``. An *objection* is a reason to refuse the job.
+A policy lists the allowed bases in ``bases``, each with an optional revision and an optional folder that holds the
+site's own copy. ``terms.bases`` maps each entry to that folder or to ``None``.
 
 A site applies these rules, and the coordinator uses them to foresee a refusal. They download and open nothing.
 """

@@ -1,7 +1,7 @@
 """Add the base and the training settings of a fine-tuned model to its report.
 
-The *base* is the pretrained model that the job starts from. The tables of classes and the metrics by round are in the
-common report, since other trainings have them too. The operator and the command line load `REPORT`.
+The tables of classes and the metrics by round are in the common report, since other trainings have them too. The
+operator and the command line load `REPORT`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -2,7 +2,7 @@
 
 Its *own* model is the job's final one with the layers that stayed at the site, or the one that it has trained alone.
 The checkpoint may lack the frozen weights of the pretrained model, which are loaded from where the site's policy says.
-The *agent* is the site's long-running program in a federation. Its folder has the policy and the results of jobs.
+The agent's folder has the policy and the results of jobs.
 """
 
 import tempfile

@@ -1,7 +1,7 @@
 """Tell a client how to run a pretrained model: check the job, fetch the base, and choose the trainer.
 
-The *base* is the pretrained model that a job fine-tunes. A process downloads and verifies it once, while it loads the
-job, so that no round has to wait for that. `fedjob-client check` describes the job without downloading anything.
+A process downloads and verifies the base once, while it loads the job, so that no round has to wait for that.
+`fedjob-client check` describes the job without downloading anything.
 """
 
 from collections.abc import Callable

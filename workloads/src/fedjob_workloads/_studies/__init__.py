@@ -4,9 +4,18 @@ One algorithm runs the whole study. Its first round is a *census* of rows and le
 Table 1 and the regression list their *tasks*, and each round takes one step of every open task. Tasks ask only for
 sums, so secure aggregation changes no result.
 
-A task keeps its state and results in a *memory*, and the *view* has the formula and all memories. A *frame* has a
-site's analysed rows, a *design* the columns of a model, and a *selection* the expressions that a model reads. A *key*
-is a name or value in normalised spelling. The *survey* summarises each site's columns before round 1.
+A task keeps a *memory* of named arrays from round to round. The *view* has the formula and all memories; the aggregator
+and every site derive it alike. A study's *plan* has its main model and any further ones. A model's *selection* lists
+the columns that it reads, and the variables that it computes. Of the rows that a site offers, those in the *subset* are
+*eligible*, and the complete ones of these are *analysed*. The *frame* has the variables in a site's analysed rows, and
+the *design* lists the columns of the model matrix. In a formula, ``.site`` is the site of a row.
+
+An *arm* is a group of rows with one value of the treatment, or of the column ``by``. A *modifier* is a variable that
+interacts with the treatment. A *gap* is a missing value. A *consent* is a permission in a site's policy, such as
+``statistics.allowEventTimes``. In a fit, the *loss* is half the deviance or minus the log-likelihood, the *score* is
+the log-likelihood's gradient, and the *information* is minus its second derivatives. A column is *aliased* if it
+follows from others, and so has no estimate. A *crude* estimate is from one term alone, and an *adjusted* one from the
+whole formula.
 
 The algorithm's folders import no program, and of each other only those in later lines:
 

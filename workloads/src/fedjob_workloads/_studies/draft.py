@@ -1,12 +1,9 @@
-"""Answer the command line's questions about a *study*, a job with a model formula, before it starts.
+"""Answer the command line's questions about a study before it starts.
 
 `DRAFT` takes every ``fedjob init`` with ``--formula``, for files on this machine or for a federation's catalogue of
-offered columns. It also adds to the checks of any study's manifest. A study's *selection* has the columns that its
-formula, its subset and its Table 1 read, each by its *key*: the name without differences of spelling.
+offered columns. It also adds to the checks of any study's manifest.
 
-A *rehearsal* reads the files as the job would. It has the *survey*, each site's summary of its columns, and the
-*census*, the count of rows in a study's first round. ``request.study`` has the options of a study, and is empty for
-other jobs.
+A rehearsal has the survey and the census. ``request.study`` has the options of a study, and is empty for other jobs.
 """
 
 import shlex

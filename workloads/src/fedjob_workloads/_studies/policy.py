@@ -1,11 +1,11 @@
 """A site's rules for studies, as far as they need no rows, and the description of a study for the site's people.
 
-A study is a job with a formula such as ``ill ~ age + arm``. A formula can single out a patient, so only a site with a
-strict policy accepts one. The site never parses a formula's text: it takes the syntax tree that the coordinator's
-program has built. Sites, the hub and the coordinator's forecast load this part; it reads no file.
+A formula can single out a patient, so only a site with a strict policy accepts one. The site never parses a formula's
+text: it takes the syntax tree that the coordinator's program has built. Sites, the hub and the coordinator's forecast
+load this part; it reads no file.
 
-A site's *terms* are its rules, and its *consents* are the exceptions that it grants. It publishes them in its *offer*,
-from which the coordinator *foresees* its objections. The rules apply to each model of a study's *plan*.
+A site publishes its terms and consents in its offer, from which the coordinator foresees its objections. The rules
+apply to each model of a study's plan.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,6 +1,6 @@
 """Let `fedjob-client predict` apply a study's formula, whose equation is in the report that the site has received.
 
-A *study* is a job with a formula. Its checkpoints only record the progress of its sums, so there is nothing to export.
+A study's checkpoints only record the progress of its sums, so there is nothing to export.
 """
 
 from collections.abc import Mapping

@@ -1,6 +1,5 @@
 """Add a study's exchanges to the survey: they compare its subset, dates, computed terms and outcomes between sites.
 
-The *survey* compares the sites' columns before round 1, and a *statistic* is one such exchange outside the rounds.
 Operator and clients both load this part when they start.
 """
 

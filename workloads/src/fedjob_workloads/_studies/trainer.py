@@ -1,10 +1,8 @@
 """Tell a client how to run a study, and how to show it in `fedjob survey`, `fedjob try`, `check` and the audit log.
 
-A study trains nothing. It reads the table through its formula, which gives the *frame*: the study's variables in the
-complete rows of its subset. Its first round, the *census*, counts rows and levels.
+A study trains nothing. It reads the table through its formula, which gives the frame.
 
-The *survey* compares the sites' columns before round 1, and gives the *preparation*: the columns and levels that all
-sites use. A site's *outline* adds rough figures about the study's subset, dates and computed terms.
+A site's outline adds rough figures about the study's subset, dates and computed terms to the survey.
 """
 
 from collections.abc import Callable, Mapping, Sequence

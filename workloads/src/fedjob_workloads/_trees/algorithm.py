@@ -1,6 +1,6 @@
-"""The algorithm Boosting, which adds trees to a *forest* round by round (Chen and Guestrin, "XGBoost", KDD 2016).
+"""The algorithm Boosting, which adds trees to a forest round by round (Chen and Guestrin, "XGBoost", KDD 2016).
 
-Within a round, the aggregator runs `Boosting.queries`, and every site calls `Boosting.answer` for each *query*. A query
+Within a round, the aggregator runs `Boosting.queries`, and every site calls `Boosting.answer` for each query. A query
 asks for histograms of the rows' gradients, from whose total one more level of the trees is chosen. The usual exchange
 of `ask`, `contribute` and `update` then only confirms the number of rows, and records the training loss.
 

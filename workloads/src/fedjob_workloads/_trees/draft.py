@@ -2,10 +2,10 @@
 
 The command line drafts every job that predicts a label, from files or from a federation's catalogue, and asks `DRAFT`
 for what is special about trees. They need no strategy, they stop early when the held-out loss stops falling, and the
-label's values decide whether they predict classes or a number. *Notes* explain such choices to the user.
+label's values decide whether they predict classes or a number.
 
-The *catalogue* lists the columns that a federation's sites offer. With files, a *rehearsal* has read them as the job
-would; its *preparation* has the inputs and classes. Secure aggregation needs columns to be *declared* in the manifest.
+With files, a rehearsal has read them as the job would; its preparation has the inputs and classes. Secure aggregation
+needs columns to be declared in the manifest.
 """
 
 from collections.abc import Sequence

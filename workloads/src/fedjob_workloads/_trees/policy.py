@@ -3,8 +3,6 @@
 To grow a tree, a site sends a histogram of each column for each node. Deep nodes have few rows, so a histogram can
 show single patients. A site therefore takes part only if its policy lists the model explicitly. Sites and the
 coordinator's forecast load this part; it reads no file.
-
-A site's *terms* are its rules, and its *consents* are the exceptions that its policy grants under ``statistics``.
 """
 
 from collections.abc import Collection, Iterator

@@ -3,7 +3,7 @@
 A checkpoint knows columns and categories only by their keys, which ignore case and spacing. XGBoost needs them as a
 table spells them, so this module reads the file that the site's policy offers. The result then fits that site's tables.
 
-The site's *agent* is the program that takes part in a federation. Its folder has the policy and the received models.
+The agent's folder has the policy and the received models.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Tell a client how to run the model ``trees``: its trainer, its reading of the table, and the site's checks.
 
 The client loads `TRAINER` with a job of boosted trees. A *source* reads the table, and a *guard* checks its rows
-against the site's policy. A checkpoint's *preparation* says how its model takes the columns.
+against the site's policy.
 """
 
 from typing import Final

@@ -1,7 +1,9 @@
 """Send the files of a user's trainer or algorithm with a job, so that it needs no image of its own.
 
 The *archive* has these files. It goes into a ConfigMap, which the operator mounts in the pods, or to a federation's
-sites. Start with `packing`, which decides who gets code; `selection` finds the files, also those that Git has
-`tracked`, `exclusions` keeps secrets and data out, and `config_map` stores the archive. This folder imports the
-cluster's client and `fedjob._local`.
+sites. A *stock* image is one that fedjob builds, unlike a *custom* one.
+
+Start with `packing`, which decides who gets code; `selection` finds the files, also those that Git has `tracked`,
+`exclusions` keeps secrets and data out, and `config_map` stores the archive. This folder imports the cluster's client
+and `fedjob._local`.
 """

@@ -1,7 +1,7 @@
 """Tell which modules a job's container images have, so that ``fedjob submit`` can refuse a missing import early.
 
-A *stock* image is one that fedjob builds, and its modules are listed here. Nothing is known about a *custom* image. The
-operator's Deployment shows which kind the cluster uses by default.
+The modules of the stock images are listed here. Nothing is known about a custom image. The operator's Deployment shows
+which kind the cluster uses by default.
 """
 
 import sys

@@ -1,8 +1,8 @@
 """Decide which client groups get the user's code with a submitted job, and pack it into an archive.
 
-A group on a *stock* image, which fedjob builds, needs the code, and its imports are checked against that image. A group
-with a *custom* image keeps the trainer in it, unless the user asks otherwise. If the kind is unknown, the code is a
-*fallback*, which runs only if the image lacks the trainer. A federation's sites get an archive too.
+A group on a stock image needs the code, and its imports are checked against that image. A group with a custom image
+keeps the trainer in it, unless the user asks otherwise. If the kind is unknown, the code is a *fallback*, which runs
+only if the image lacks the trainer. A federation's sites get an archive too.
 """
 
 import os

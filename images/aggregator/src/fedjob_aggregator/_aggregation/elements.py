@@ -1,8 +1,8 @@
 """The three kinds of verified uploads, and reading an update as one flat array.
 
-An upload is a client's update, the *partial sum* of several clients, or the *masked input* of a secure sum. It waits in
-memory or on disk until it is added to the round's sums, or *folded*. Those sums index the elements of all tensors in
-the order of their names, whatever order the uploaded file has. In each class, ``staged`` holds the upload's bytes.
+An upload is a client's update, the partial sum of several clients, or the masked input of a secure sum. It waits in
+memory or on disk until it is folded. The round's sums index the elements of all tensors in the order of their names,
+whatever order the uploaded file has. In each class, ``staged`` holds the upload's bytes.
 """
 
 import math

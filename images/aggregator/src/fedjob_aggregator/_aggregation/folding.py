@@ -1,8 +1,8 @@
 """Add the updates of a round to exact sums, for strategies that start from the mean.
 
-To *fold* an update is to add ``weight * round(value * 2**scale_bits)`` to a 64-bit sum for each value. A *host*, a
-process with several clients, uploads such sums itself. A *party* of secure aggregation uploads them under masks: those
-that it shares with others cancel in the total, and its *self mask* is removed with a seed that it reveals afterwards.
+To fold an update is to add ``weight * round(value * 2**scale_bits)`` to a 64-bit sum for each value. A host uploads
+such sums itself. A party of secure aggregation uploads them under masks: those that it shares with others cancel in the
+total, and its self mask is removed with a seed that it reveals afterwards.
 
 Only the aggregator's writer calls this, one step at a time. Besides the sums it needs a few blocks of memory, whatever
 the size of the model.

@@ -2,7 +2,7 @@
 
 `step_from` prepares an attempt at a round, and `files_of` feeds its commit. Tensors are read and written block by
 block, so a large model is never in memory as a whole. Round 0 has no algorithm: its checkpoint is the uploaded model.
-An algorithm's *arrays*, such as its momentum, are in a second file. A *placement* is a tensor's byte range in a file.
+An algorithm's arrays, such as its momentum, are in a second file.
 """
 
 from collections.abc import Iterator, Mapping

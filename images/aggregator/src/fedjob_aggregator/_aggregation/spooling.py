@@ -1,6 +1,6 @@
 """Keep the updates of a round on disk, for strategies that look at all of them.
 
-A median or Krum cannot work from a sum. So each verified update becomes a row of one file, the *spool*. At the commit,
+A median or Krum cannot work from a sum. So each verified update becomes a row of one file, the spool. At the commit,
 the strategy reads the same few columns of every row at a time, and memory does not grow with the number of clients.
 """
 

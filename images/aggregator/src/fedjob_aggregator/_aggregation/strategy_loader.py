@@ -1,7 +1,7 @@
 """Create the strategy of a round, and refuse it if it does not fit the round's settings.
 
-This runs when the operator opens a round. The *sum rule* tells a *host*, a process with several clients, how to
-weight, clip and round their updates, so that it can upload one sum with the same result.
+This runs when the operator opens a round. The *sum rule* tells a host how to weight, clip and round its clients'
+updates, so that it can upload one sum with the same result.
 """
 
 import math

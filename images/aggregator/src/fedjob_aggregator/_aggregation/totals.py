@@ -1,11 +1,11 @@
 """The totals of one attempt at a round, for any algorithm and any kind of upload.
 
 The float32 tensors of an upload are weighted, and its float64 tensors are added exactly as they are. An upload is one
-client's answer, the *partial sum* of several, or a *masked input* of a secure sum. Only the aggregator's writer uses
-this, one step at a time.
+client's answer, the partial sum of several, or a masked input of a secure sum. Only the aggregator's writer uses this,
+one step at a time.
 
-The *layout* lists the weighted and the exact tensors. A *host* is a process with several clients, and a *party* a
-sender of masked inputs. Its *self mask* does not cancel in the sum, and is removed with a seed that it reveals.
+The *layout* lists the weighted and the exact tensors. A party's self mask does not cancel in the sum, and is removed
+with a seed that it reveals.
 """
 
 from collections.abc import Mapping, Sequence

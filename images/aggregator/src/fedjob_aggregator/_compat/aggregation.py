@@ -1,8 +1,8 @@
 """Keep the aggregation classes of earlier releases working for code that imports them. fedjob itself uses none.
 
 Each of those classes both collected a round's updates and computed the next model. Here it collects them with its
-successor, and hands the *totals* to the round's *step*, which calls the algorithm on the checkpoint ``base``. A *spool*
-keeps all updates on disk. Only `fedjob_protocol._compat.old_names` imports this.
+successor, and hands the totals to the round's step, which calls the algorithm on the checkpoint ``base``. Only
+`fedjob_protocol._compat.old_names` imports this.
 """
 
 import os

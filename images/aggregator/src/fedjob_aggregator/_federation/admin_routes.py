@@ -3,9 +3,6 @@
 The ``fedjob`` command invites and removes sites here, and the operator announces jobs. Sites use another port. Each
 route parses its request, and leaves the decision to `AdminService`. `described` documents a route in OpenAPI, and
 `described_without_json` one whose answer is a file or, with ``None``, empty.
-
-An announcement is a *lease*: the job pauses unless it is repeated. A *tag* is a hash of an answer, by which a caller
-waits for a change. A site's *offer* describes its data, and the *authority* issues the hub's TLS certificates.
 """
 
 from typing import Final, TypeVar

@@ -1,10 +1,10 @@
 """Perform the requests of a federation's coordinator at the hub: manage sites, keys and jobs.
 
-The operator *announces* a job as a lease, which it has to renew. So a deleted job frees its sites without a finalizer.
-The *catalogue* lists the data that the sites offer. Each method raises `Refusal`.
+The operator announces a job as a lease, which it has to renew. So a deleted job frees its sites without a finalizer.
+Each method raises `Refusal`.
 
 ``state.members`` has the sites, and its ``number`` is the version of their list of keys. After each change,
-``state.reconcile_jobs`` decides again which jobs run at which sites. A view's *tag* is a hash of its content.
+``state.reconcile_jobs`` decides again which jobs run at which sites.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """The folder of a hub. Each record is one file with a checksum, and is replaced as a whole.
 
-The hub is the server of a federation. It stores its keys and sites, each site's *offer* of data, and each job with its
-files, and reads them all when it starts. A log lists the changes for people.
+The hub stores its keys and sites, each site's offer, and each job with its files, and reads them all when it starts. A
+log lists the changes for people.
 """
 
 import json

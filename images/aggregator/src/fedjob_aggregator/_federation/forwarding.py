@@ -1,8 +1,7 @@
 """Forward the requests of a job's members to its aggregator. Only listed routes and headers pass.
 
-Sites can reach only the federation's hub. A *member* is the client that a site runs for one job, and its *pass* is its
-credential for that job. The hub keeps nothing of a transfer, so its restart costs only the pieces that are on their
-way.
+Sites can reach only the federation's hub. The hub keeps nothing of a transfer, so its restart costs only the pieces
+that are on their way.
 """
 
 import asyncio

@@ -1,12 +1,10 @@
 """A job at a hub: its announcements, the decisions of its sites, and who may fetch which file. Time is an argument.
 
-The hub is the server of a federation. The operator *announces* a job there, with its *analysis*: the description of
-what it would do at the sites. Each site decides on exactly that analysis. Everything here is pure; the hub's state
-stores the results.
+The operator announces a job with its analysis. Each site decides on exactly that analysis. Everything here is pure; the
+hub's state stores the results.
 
-``members`` are the federation's sites, with the *list of keys* of those that have joined. A decision also names that
-list, since secure aggregation relies on it. A job is *admitted* at a site once it may run there; the site's *agent*
-then starts a client for it. A site's *offer* describes its data, with the units of measurement of its columns.
+A decision also names the list of keys, since secure aggregation relies on it. Once a job is admitted at a site, the
+agent starts a member for it.
 """
 
 from collections.abc import Mapping

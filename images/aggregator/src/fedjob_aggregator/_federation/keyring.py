@@ -1,8 +1,7 @@
 """The keys of a hub, and the chain of its identities, each signed by the one before.
 
 An *identity* is what sites know of the federation's hub: its address and its keys. When the hub moves or rotates its
-keys, a site that trusts an earlier identity can follow the chain to the current one. The *authority* is the hub's own
-certificate authority for TLS.
+keys, a site that trusts an earlier identity can follow the chain to the current one.
 """
 
 import secrets

@@ -1,8 +1,8 @@
 """Challenges, and the credentials of agents and members. Nothing is remembered about a caller without a site's key.
 
-A site's *agent* logs in at the federation's hub by signing a *challenge*, and gets a credential. A *member* is the
-client that the agent starts for one job; its *pass* is valid only for that job. ``shown`` is the credential or pass
-that a caller has sent, and ``members`` has the federation's sites with their keys and secrets.
+A site's agent logs in at the federation's hub by signing a *challenge*, and gets a credential. A member's pass is valid
+only for its job. ``shown`` is the credential or pass that a caller has sent, and ``members`` has the federation's sites
+with their keys and secrets.
 
 A challenge is ``EXPIRY/RANDOM:MAC``, and a credential or pass is ``SITE:MAC``, so neither has to be stored when issued.
 """

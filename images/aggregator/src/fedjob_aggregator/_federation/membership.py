@@ -3,8 +3,8 @@
 The coordinator lists a name and invites it. A site joins with that invitation and its public key, which gives it an
 *enrolment*. Everything here is pure; the hub's state stores the results. A second `Membership` has the researchers.
 
-The *list of keys* has the public keys of all sites that have joined, and its *number* rises with each change. Sites
-*confirm* it by comparing a short code. A *succession* is a change of a site's key, signed with the old and the new one.
+The number of the list of keys rises with each change, and sites *confirm* the list by comparing a short code. A
+*succession* is a change of a site's key, signed with the old and the new one.
 """
 
 import hashlib

@@ -1,7 +1,7 @@
 """The polls of a site's agent, from which the hub knows whether the site is connected.
 
-A site opens no port. Its *agent* keeps a request waiting at the federation's hub, which answers it early when there is
-news. The answer is a *notice*, which lists the site's jobs. A *boot id* identifies one start of an agent.
+A site opens no port. Its agent keeps a request waiting at the federation's hub, which answers it early when there is
+news.
 """
 
 import asyncio

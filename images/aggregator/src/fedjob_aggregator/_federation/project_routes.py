@@ -1,8 +1,8 @@
 """The routes for projects at a federation's hub.
 
 Researchers read projects and ask for analyses on the public port, and the coordinator does the same on the
-coordinator's port. Only that port changes researchers and projects, and has the queue of requests for the *runner*,
-which starts their jobs. A *tag* is a hash of an answer, by which a caller waits for a change.
+coordinator's port. Only that port changes researchers and projects, and has the queue of requests for the runner, which
+starts their jobs.
 """
 
 from collections.abc import Callable

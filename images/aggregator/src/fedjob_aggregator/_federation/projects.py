@@ -1,8 +1,7 @@
 """A project at a hub: its newest revision, the decisions of its sites, and who may use it. Everything here is pure.
 
-A *project* is a document that each site approves once for many analyses. ``members`` are the federation's sites, and
-``researchers`` its researchers, who are invited and removed in the same way. The ``since`` of either tells the holder
-of a name from an earlier one.
+``researchers`` are invited and removed in the same way as ``members``. The ``since`` of either tells the holder of a
+name from an earlier one.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,7 @@
 """Turn a coordinator's proposal into the project that the sites approve. Everything here is pure.
 
-The proposal is first compared with the *catalogue*, which has each site's offer of data, so that no steward is asked to
-approve a project that cannot work. Columns are matched by *key*, their name without differences of spelling.
+The proposal is first compared with the catalogue, so that no steward is asked to approve a project that cannot work.
+Columns are matched by key.
 """
 
 from collections import Counter

@@ -1,8 +1,7 @@
 """Take the requests of researchers at a federation's hub, queue them for the runner, and tie each to one job.
 
-The *runner* is ``fedjob federation serve`` or the operator. A ``caller`` is a researcher who has logged in, or
-``coordinator`` on the coordinator's port. The sites check every request again, so these checks only answer sooner.
-A view's *tag* is a hash of its content. Each method raises `Refusal`.
+A ``caller`` is a researcher who has logged in, or ``coordinator`` on the coordinator's port. The sites check every
+request again, so these checks only answer sooner. Each method raises `Refusal`.
 """
 
 import secrets

@@ -1,7 +1,6 @@
 """A researcher's request at a hub: its limits, why it fails, and what it waits for. Everything here is pure.
 
-A *request* asks for one analysis in a project. It is *open* until it has its results or a failure. The *runner*, which
-is ``fedjob federation serve`` or the operator, starts one job for it. ``members`` are the federation's sites.
+A request is *open* until it has its results or a failure. The runner starts one job for it.
 """
 
 from collections.abc import Collection, Iterable, Mapping

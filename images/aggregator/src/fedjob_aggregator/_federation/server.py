@@ -1,8 +1,7 @@
-"""Start and run the hub, the server of a federation, for ``fedjob-aggregator hub``.
+"""Start and run the hub for ``fedjob-aggregator hub``.
 
 One event loop serves two ports: a public one for the sites, and one for the coordinator and the operator. On the public
-port, the hub answers each site's *agent* itself. Requests of *members*, the clients that sites run for a job, are
-forwarded to that job's aggregator.
+port, the hub answers each site's agent itself. Requests of members are forwarded to their job's aggregator.
 """
 
 import asyncio

@@ -1,11 +1,8 @@
 """The routes on which sites reach a federation's hub.
 
-A site's *agent* joins, logs in, publishes its offer of data, polls for jobs, and fetches their files. This port is
+A site's agent joins, logs in, publishes its offer of data, polls for jobs, and fetches their files. This port is
 public, so the routes that precede a login are kept apart. The traffic of running jobs is forwarded, and has no routes
 here. `described` and `described_without_json` only add to the OpenAPI document.
-
-A *notice* lists a site's jobs, and a job's *analysis* describes what it would do at the sites. The *catalogue* has the
-offers of all sites.
 """
 
 from typing import Final, TypeVar

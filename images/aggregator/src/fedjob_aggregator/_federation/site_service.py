@@ -1,11 +1,10 @@
 """Perform the requests of sites at a federation's hub.
 
-A site's *agent* polls for jobs, and reports its decisions on them. It starts a *member*, an ordinary client, for each
-job that runs. Each method raises `Refusal`; ``credential`` is the one that the agent got at its login.
+A site's agent polls for jobs, and reports its decisions on them. It starts a member for each job that runs. Each method
+raises `Refusal`; ``credential`` is the one that the agent got at its login.
 
-A poll is answered with a *notice* of the site's jobs, whose *tag* is a hash of its content. ``state.members`` has the
-sites, each with its *enrolment*: its key and settings. After a change, ``state.reconcile_jobs`` decides again which
-jobs run at which sites.
+``state.members`` has the sites, each with its *enrolment*: its key and settings. After a change,
+``state.reconcile_jobs`` decides again which jobs run at which sites.
 """
 
 import math

@@ -2,10 +2,8 @@
 
 Changes are rare and small, so they are written on the event loop. No request then sees one before it is durable.
 
-The *hub* is a federation's server, and ``members`` are its sites. A site's *offer* describes its data, and its
-*presence* tracks its waiting polls. A job is *admitted* at a site, or *holds* a place there, once it may run there. The
-operator's announcement of a job is a *lease*: the job pauses unless that is renewed. ``store`` has the researchers,
-their projects, and their *requests* for analyses, each of which one job serves.
+A site's *presence* tracks its waiting polls. An admitted job holds a place at its sites. ``store`` has the researchers,
+their projects, and their requests for analyses, each of which one job serves.
 """
 
 import asyncio

@@ -1,11 +1,8 @@
 """Describe the jobs of a federation's hub to a site, and to the coordinator.
 
-A view has a *tag*, by which a polling caller tells whether anything has changed. Tags follow from the content, so a
-restart of the hub changes none.
+Tags follow from the content, so a restart of the hub changes none.
 
-A job's *analysis* describes what it would do at which sites, and its *turn* is its position among all announced jobs.
-It *owes* a site its results until that has fetched them. ``members`` has the federation's sites. A *member pass* is the
-credential of the client that a site runs for one job.
+A job's *turn* is its position among all announced jobs. It *owes* a site its results until that has fetched them.
 """
 
 from collections.abc import Iterable

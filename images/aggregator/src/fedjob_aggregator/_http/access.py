@@ -3,9 +3,9 @@
 The operator has a token of its own. Every other credential names its *holder*, such as ``client/3``, and is verified
 with a key. So a client can upload only under its own index.
 
-A *host* is a process with a range of clients, such as ``client/250-499``. If the operator lets the hosts of a group
-share their clients, its *reach* is that group. A *member* is a client that has registered itself. Its credential has
-the *boot id* of its process, from which its index is looked up.
+A host's credential names a range of clients, such as ``client/250-499``. If the operator lets the hosts of a group
+share their clients, its *reach* is that group. A member's credential has the boot id of its process, from which its
+index is looked up.
 """
 
 import hmac

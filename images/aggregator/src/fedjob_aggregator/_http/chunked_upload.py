@@ -6,7 +6,7 @@ Pieces pass a proxy's limit on requests, and survive a broken connection. They a
 hub, so that sites without a hub gain too.
 
 A request with the total length but no piece starts the upload, or asks for its state. Requests with a piece's number
-bring the data, in any order. Pieces wait in memory, and are *staged* in order: copied to the upload's `Reception`.
+bring the data, in any order. Pieces wait in memory, and are staged in order: copied to the upload's `Reception`.
 """
 
 import asyncio

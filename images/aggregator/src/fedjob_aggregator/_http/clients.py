@@ -1,8 +1,7 @@
 """Registration of members, the operator's requests to them, and the replacement of clients.
 
-A *member* is a client that was started elsewhere, and only connects out. It registers, polls for the operator's
-requests, and posts its answers on these routes. Its *boot id* identifies its process. `described` only adds to the
-OpenAPI document.
+A member registers, polls for the operator's requests, and posts its answers on these routes. `described` only adds to
+the OpenAPI document.
 """
 
 import re

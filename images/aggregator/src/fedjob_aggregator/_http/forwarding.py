@@ -1,7 +1,7 @@
 """Forward the requests of members to the leader, so that they can use the address of any aggregator.
 
-A job may have several aggregators, of which only the *leader* runs rounds. A *member* is a client outside the cluster,
-which cannot choose among them.
+A job may have several aggregators, of which only the leader runs rounds. A member is outside the cluster, and cannot
+choose among them.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,8 @@
 """The routes of the queries within a round.
 
-A *query* is an algorithm's question to all sites, and a *party* is a process that answers for its clients. The response
-to an answer is the next query, so each query costs a party one request.
+The response to an answer is the next query, so each query costs a party one request.
 
-A party's message number 0 *joins* the round, and message n answers query n. The service's *desk* collects the answers.
+A party's message number 0 *joins* the round, and message n answers query n. The service's desk collects the answers.
 """
 
 from http import HTTPStatus

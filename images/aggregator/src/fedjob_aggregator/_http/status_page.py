@@ -2,8 +2,7 @@
 
 The page loads nothing from other servers and runs no scripts; it reloads itself every few seconds.
 
-A *session* is one training that a person starts on ``fedjob server``. The *desk* passes such requests to the process
-that runs the sessions, and keeps that process's latest *report*. A round has a *record* once it is committed.
+The desk passes requests for sessions to the process that runs them, and keeps that process's latest report.
 ``POST /aggregate`` is apart from all that: it averages linear models, each with a weight ``w`` and a bias ``b``.
 """
 

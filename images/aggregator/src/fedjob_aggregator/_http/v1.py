@@ -3,9 +3,8 @@
 The operator opens and watches rounds here, and posts their evaluations. Clients download models and upload updates.
 Credentials are checked before a route runs. `described` and `parameter` only add to the OpenAPI document.
 
-A *host* is a process with several clients, and a *member* a client that was started elsewhere. Under secure
-aggregation, each sender is a *party*: it reports that it is ready, uploads a masked input, and reveals the seed of its
-*self mask*. With several aggregators, the operator appoints one as *leader* for a *term*, and the *standbys* copy it.
+Under secure aggregation, each party reports that it is ready, uploads a masked input, and reveals the seed of its self
+mask. With several aggregators, the operator appoints one as leader for a term, and the standbys copy it.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """Groups of members, and the tokens that admit to them.
 
-A *member* is a client that was started elsewhere. It registers with the token of a group, and gets one of that group's
-client indices. A group may instead name its members, which then have a token each. So do the sites of a federation,
-which connect through its *hub*. ``shown`` is the token that a client has sent.
+A member registers with the token of a group, and gets one of that group's client indices. A group may instead name its
+members, which then have a token each. So do the sites of a federation, which connect through its hub. ``shown`` is the
+token that a client has sent.
 """
 
 import hmac

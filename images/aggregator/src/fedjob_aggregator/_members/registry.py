@@ -4,13 +4,11 @@ A member keeps its index until another client needs it, even while it is lost, s
 returns. It is recognised by its secret, never by its address. The number of members is limited, in total and, where no
 token is required, per host, so that a flood can neither fill the memory nor displace others.
 
-Members are the clients that were started outside the job, and register with its aggregator. The operator learns from
-this registry which of them are connected.
+The operator learns from this registry which members are connected.
 
-A *boot id* identifies one start of a member's process, and its *identity* outlasts restarts. A member is *lost* when it
-has stopped polling. It registers with a *token* (``shown``), and gets a *credential* for later requests. A group either
-shares one token, or *names* its members, each with a token and a fixed index. A *session* of ``fedjob server`` trains
-with the members whose indices are below its number of *places*.
+A member's *identity* outlasts restarts, unlike its boot id. A member registers with a token (``shown``), and gets a
+credential for later requests. A group either shares one token, or names its members, each with a token and a fixed
+index. A session of ``fedjob server`` trains with the members whose indices are below its number of places.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Relay the operator's requests to members, which only connect out.
 
-A *member* is a client that was started elsewhere; its *boot id* identifies its process. The operator's request waits in
-`Relay.ask`, until the member has polled it with `Relay.fetch` and replied with `Relay.answer`.
+The operator's request waits in `Relay.ask`, until the member has polled it with `Relay.fetch` and replied with
+`Relay.answer`.
 """
 
 import asyncio

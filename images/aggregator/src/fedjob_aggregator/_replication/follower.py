@@ -4,9 +4,8 @@ The request for the leader's state is also the acknowledgement and the heartbeat
 Errors are retried with the next answer. After a crash at any moment the folder is as it was before the current step, or
 as it is after it; an unfinished copy is started again.
 
-A *term* is a number that rises with each election. A checkpoint's *stamp* is the last term whose leader has vouched
-for it. A round's record is *pending* in the folder's manifest until its evaluation *closes* it, and then goes to the
-round log. `Holdings` says what the leader has, and `Progress` what this standby has.
+A round's record is *pending* in the folder's manifest until its evaluation closes it, and then goes to the round log.
+`Holdings` says what the leader has, and `Progress` what this standby has.
 """
 
 import asyncio

@@ -4,9 +4,6 @@ Only the operator appoints leaders. A term has at most one leader, which stops l
 round that the leader committed counts, and is visible to others than standbys, once enough aggregators hold it under a
 stamp of the leader's own term. So if two hold different checkpoints of one round, only the one with the higher stamp
 may have been acknowledged.
-
-A *term* is a number that rises with each election, and a checkpoint's *stamp* is the last term whose leader has vouched
-for it. A *boot id* names one run of an aggregator. A round's record is *closed* once its evaluation is added.
 """
 
 import time

@@ -1,12 +1,8 @@
 """Decide whether a client's request belongs to the open attempt at a round, and may count in it.
 
 The service calls the ``admit`` functions before it reads a body, so that a useless upload is refused at once. The state
-machine repeats the checks when the upload has arrived. A request names its *attempt*, the operator's *term*, which
-rises when another operator takes over, and the aggregator's *boot id*, which changes with each start. A *party* is a
-process that answers for one or several clients. All functions are pure, and raise `Refusal`.
-
-A *partial sum* has the added updates of one party's clients. In a *secure sum*, the parties of a fixed list, the
-*roster*, upload masked inputs instead. *Queries* are an algorithm's questions to all parties before these uploads.
+machine repeats the checks when the upload has arrived. A request names its attempt, the operator's term and the
+aggregator's boot id. All functions are pure, and raise `Refusal`.
 """
 
 from dataclasses import dataclass

@@ -1,12 +1,11 @@
 """Decide when an attempt at a round takes no more updates, and what follows. Pure.
 
-The state machine calls `close_if_due` whenever an update is *folded* into the sums, a client fails, or the deadline
+The state machine calls `close_if_due` whenever an update is folded into the sums, a client fails, or the deadline
 passes. An attempt closes with ``clientsPerRound`` updates, when no participant is outstanding, or at its deadline. With
 ``minReports`` updates it is committed, and otherwise abandoned. A secure sum closes on the statements that its parties
-are ready: these become its *roster*, and the masked uploads follow. A *held* attempt closes only once it is released.
+are ready: these become its roster, and the masked uploads follow. A held attempt closes only once it is released.
 
-A *party* is a process that answers for its clients. *Queries* are an algorithm's questions to all parties before the
-uploads. While they go on, the loss of any client ends the attempt.
+While queries go on, the loss of any client ends the attempt.
 """
 
 from dataclasses import replace

@@ -1,8 +1,7 @@
 """Events for the round state machine, and the commands that it returns.
 
 An event is either a *request* of the operator or of a client, or a *fact*: the outcome of a command, or a timer. The
-service performs *commands*, mostly in the *writer*, the thread that owns sums and files. To *fold* is to add an update
-to the sums. A plain round goes like this:
+service performs commands, mostly in the writer. A plain round goes like this:
 
     event            commands
     Open             StopUploads, StartAttempt
@@ -12,9 +11,7 @@ to the sums. A plain round goes like this:
     Evaluate         KeepRecord
     RecordClosed
 
-An *attempt* is one try at a round, and the operator's *term* rises when another operator takes over. A *party* is a
-process that answers for its clients: with the *partial sum* of their updates, with a masked input to a *secure sum*, or
-to a *query* of the algorithm. ``now`` is in seconds of the monotonic clock, and ``at`` is wall-clock time.
+``now`` is in seconds of the monotonic clock, and ``at`` is wall-clock time.
 """
 
 from dataclasses import dataclass

@@ -1,18 +1,13 @@
 """The rules of rounds as a pure function from an event to the next state and the commands that follow.
 
 The aggregator's service owns the only `State`. It calls `step` for each request and each finished piece of work, and
-performs the commands in order. An *attempt* is one try at a round; to *fold* is to add an update to its sums. The
-operator's *term* rises when another operator takes over. Times are in the events, since the machine has no clock:
-``now`` is monotonic, in seconds, and ``at`` is wall-clock time.
+performs the commands in order. Times are in the events, since the machine has no clock: ``now`` is monotonic, in
+seconds, and ``at`` is wall-clock time.
 
 Exactly once: a round is opened only on top of the last committed one, an update gets into the sums only through `Offer`
 or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused. A
 secure sum takes `OfferMasked` instead, once from each of its parties, and commits only with all of them. If the
 algorithm has queries, none of these counts before every participant has answered each query once.
-
-A *party* is a process that answers for its clients, and the *roster* is the fixed list of a secure sum's parties. A
-client is *settled* once it has reported or failed. A round's record is *closed* when it enters the round log. A *held*
-attempt takes updates while the round before is evaluated, but does not close until the operator releases it.
 """
 
 from collections.abc import Iterable

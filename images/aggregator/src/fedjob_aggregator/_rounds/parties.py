@@ -1,8 +1,7 @@
 """The progress of a secure sum within one attempt at a round, as a part of the state machine's state.
 
-A *party* is a process that masks the updates of its clients. It first states that it is ready. The parties that are
-ready when the round closes are the *roster*. Each then uploads its masked input, and at last the operator brings the
-*seeds* that unmask the total.
+A party first states that it is ready. The parties that are ready when the round closes are the roster. Each then
+uploads its masked input, and at last the operator brings the seeds that unmask the total.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,6 @@
 """The progress of the queries within one attempt at a round, as a part of the state machine's state.
 
-A *query* is an algorithm's question to all sites, and a *party* is a process that answers for its clients. All parties
-join, answer query after query, and then upload the *closing answer*, as in a round without queries.
+All parties join, answer query after query, and then upload the *closing answer*, as in a round without queries.
 """
 
 from collections.abc import Mapping

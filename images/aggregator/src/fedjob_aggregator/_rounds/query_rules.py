@@ -1,7 +1,7 @@
-"""The rules of the round state machine for *queries*: an algorithm's questions to all sites within a round. Pure.
+"""The rules of the round state machine for queries. Pure.
 
-A *party* is a process that answers for its clients. All parties `join`. Then `query_computed` and one `offer_answer`
-from each party alternate, until the algorithm has no more queries and the usual uploads begin.
+All parties `join`. Then `query_computed` and one `offer_answer` from each party alternate, until the algorithm has no
+more queries and the usual uploads begin.
 
 Queries bypass the operator, and nothing is committed between them, since one may take less time than a status write.
 If a party restarts, the attempt ends. So an attempt has one set of keys for masks, and one reading of each site's rows.

@@ -1,8 +1,8 @@
 """The rules of the round state machine for a secure sum, in which the aggregator learns only the total. Pure.
 
-A *party* is a process that masks the updates of its clients. An attempt has three phases:
+An attempt has three phases:
 
-1. Open: parties state that they are ready (`offer_ready`). Those that do so in time are the *roster*.
+1. Open: parties state that they are ready (`offer_ready`). Those that do so in time are the roster.
 2. Masking: each party of the roster uploads its masked input (`offer_masked`).
 3. Unmasking: the operator brings the seeds of the masks that do not cancel (`unmask`), and the round is committed.
 """

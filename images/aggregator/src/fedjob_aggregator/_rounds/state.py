@@ -1,7 +1,7 @@
 """The state of the rounds: the last committed round and the current attempt.
 
 The service holds one immutable `State`, and the state machine returns the next one for each event. Only committed
-rounds survive a restart. To *fold* is to add an update to the round's sums, which the *writer* thread does.
+rounds survive a restart.
 """
 
 from collections.abc import Mapping

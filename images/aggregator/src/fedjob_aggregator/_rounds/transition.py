@@ -1,7 +1,7 @@
 """The result of every rule of the round state machine, and two short ways to build it.
 
-A rule never changes anything. It returns the next state, with the commands that the aggregator's service performs.
-Most rules change only the current *attempt*, the one try at a round that is under way.
+A rule never changes anything. It returns the next state, with the commands that the aggregator's service performs. Most
+rules change only the current attempt.
 """
 
 from collections.abc import Iterable

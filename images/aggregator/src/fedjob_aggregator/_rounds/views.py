@@ -1,10 +1,9 @@
 """Build the views and records of rounds from the state of the machine. Pure.
 
-A *view* answers the operator's question about a round, and is not stored. A *record* is written once for each committed
+A *view* answers the operator's question about a round, and is not stored. A record is written once for each committed
 round, into the round log. The record of a private job leaves out the details of single clients.
 
-An attempt's *folded* updates are those in its sums. A *judgement* says that an update was rejected or adjusted. The
-*roster* lists the parties of a secure sum, and the *seal* is its digest. *Spending* is the used privacy budget.
+*Spending* is the used privacy budget.
 """
 
 from collections.abc import Iterable

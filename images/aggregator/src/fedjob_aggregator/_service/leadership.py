@@ -1,10 +1,9 @@
 """Lead or follow among several aggregators, as the operator decides.
 
-The *leader* runs the job's rounds, and each *standby* copies its checkpoints. `Service` adds the change between these
-roles to the service of rounds, and is the object that the routes call.
+`Service` adds the change between the roles of leader and standby to the service of rounds, and is the object that the
+routes call.
 
-A *term* is a number that rises with each election. A round is *acknowledged* once enough aggregators hold it with the
-*stamp* of the leader's term.
+A round is acknowledged once enough aggregators hold it with the *stamp* of the leader's term.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
 """Put the queries of the current attempt to its parties, as the round machine directs. On the event loop.
 
-A *query* is an algorithm's question to all sites within a round, and a *party* is a process that answers for its
-clients. The state machine decides which answers count. This module holds the bytes, and the requests that wait for the
-next query.
+The state machine decides which answers count. This module holds the bytes, and the requests that wait for the next
+query.
 """
 
 import asyncio

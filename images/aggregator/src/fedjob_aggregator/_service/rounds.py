@@ -1,11 +1,9 @@
 """The rounds of one job: owns the state of the round machine, performs its commands and tells it the time.
 
-Everything here runs on the event loop. The *writer*, which owns sums and files, and the *receiver* of uploads use
-threads for slow work.
+Everything here runs on the event loop. The writer and the *receiver* of uploads use threads for slow work.
 
-An *attempt* is one try at a round. A verified upload is *offered* to the machine, which may have it *folded*: added to
-the sums. A client is *settled* once it has reported or failed. A *party* masks the updates of its clients for a secure
-sum. An operator *claims* the aggregator with its *term*, a number that rises when another operator takes over.
+A verified upload is *offered* to the machine, which may have it folded. An operator *claims* the aggregator with its
+term.
 """
 
 import asyncio

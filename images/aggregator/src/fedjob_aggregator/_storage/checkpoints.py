@@ -9,8 +9,8 @@ digest is in the metadata as well.
 Order of a commit: state, checkpoint, and the manifest with the round's record, each written, fsynced and
 renamed, and its folder fsynced. Only then are old checkpoints removed. A checkpoint counts once the manifest names it.
 
-The newest round's record is *pending* in the manifest, and enters the round log when its evaluation is complete. A
-*term* rises when another operator or leading aggregator takes over; the *stamp* is the term of the newest checkpoint.
+The newest round's record is *pending* in the manifest, and enters the round log when its evaluation is complete. The
+*stamp* is the term of the newest checkpoint.
 """
 
 import logging

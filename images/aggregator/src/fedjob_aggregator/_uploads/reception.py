@@ -3,9 +3,7 @@
 Each client has one upload at a time. A new one replaces an older one, so that a client that restarts after a crash need
 not wait for its dead connection.
 
-To *stage* a body is to keep it in a `Sink`, in memory or on disk, until it is added to the round's sums. A *delta* is
-an update: the difference to the global model. A *host* uploads the *partial sum* of its clients' updates, and a *party*
-of a secure sum uploads them masked.
+A *delta* is an update: the difference to the global model. A body is staged in a `Sink`.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Verify uploads of integers while they arrive.
 
-A *partial sum* has the added updates of the clients of one *host* process, and then a list of them. A *masked input* is
-a part of a secure sum. The receiver calls ``feed`` for each block of the body, and ``finish`` at its end.
+A partial sum has the added updates of the clients of one host process, and then a list of them. The receiver calls
+``feed`` for each block of the body, and ``finish`` at its end.
 """
 
 import numpy as np

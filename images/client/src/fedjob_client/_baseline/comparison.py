@@ -3,8 +3,7 @@
 With ``training.localBaseline``, each evaluation goes through `with_baseline`. The resulting `Baseline` has as many
 figures as the site's policy allows, or a *problem*: the reason why no fair comparison is possible.
 
-The *lone* model is the one trained alone. *Outcomes* are a model's results on single examples. ``min_cell`` is the
-fewest patients for which the site tells a figure.
+``min_cell`` is the fewest patients for which the site tells a figure.
 """
 
 import logging

@@ -1,6 +1,6 @@
 """Turn two evaluations into the figures that leave a site. Pure.
 
-With ``training.localBaseline``, a client evaluates the *federated* model and the one that it has trained *alone* on the
+With ``training.localBaseline``, a client evaluates the federated model and the one that it has trained alone on the
 same examples. The figures are their metrics with intervals, confusion matrices and ROC curves. ``least`` is the site's
 smallest permitted count of patients: no cell and no step of a curve may stand for fewer. ``patients`` has the patient
 of each example. It is ``None`` if each example counts alone, and empty if the patients cannot be assigned to them.

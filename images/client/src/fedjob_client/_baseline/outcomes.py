@@ -1,8 +1,8 @@
 """Find out how a model has done on each held-out example, without changing its trainer's state.
 
-A trainer's ``evaluate`` returns only means, but the intervals and curves of ``training.localBaseline`` need the
-*outcome* of each example. A trainer may declare them as ``example_metrics``. Otherwise they are read from the calls of
-a `TorchTrainer`'s ``forward``, or computed with ``predict`` for built-in models and scikit-learn.
+A trainer's ``evaluate`` returns only means, but the intervals and curves of ``training.localBaseline`` need the outcome
+of each example. A trainer may declare them as ``example_metrics``. Otherwise they are read from the calls of a
+`TorchTrainer`'s ``forward``, or computed with ``predict`` for built-in models and scikit-learn.
 
 A workload's `TorchTrainer` can help with three methods:
 

@@ -1,6 +1,6 @@
 """Train a client's own model for one round, with the settings and the seed of its federated training.
 
-With ``training.localBaseline``, `train_alone` follows each federated training. The *lone* model starts from the job's
+With ``training.localBaseline``, `train_alone` follows each federated training. The lone model starts from the job's
 initial one and never sees another client's update, so it shows what the client would have achieved by itself.
 
 ``job.call_alone`` runs a function without changing the federated state. Its ``step`` is (round, 0) for a

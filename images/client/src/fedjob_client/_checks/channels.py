@@ -1,8 +1,7 @@
 """List what an algorithm asks a site for in round 1, for ``fedjob-client check``.
 
-The list comes from the algorithm itself, run on this site's rows alone. A *channel* is one named array of the site's
-answer, and a *query* is a further question within a round.
-The *preparation* says how a table's columns become features; in a job, it follows from a survey of all sites.
+The list comes from the algorithm itself, run on this site's rows alone. In a job, the preparation follows from a survey
+of all sites.
 """
 
 import math

@@ -1,7 +1,6 @@
 """Run round 1 of an algorithm that has code for the sites, for ``fedjob try``.
 
-One client answers, and the aggregator's part runs in the same process. *Queries* are the algorithm's further questions
-within the round.
+One client answers, and the aggregator's part runs in the same process.
 """
 
 from typing import Any

@@ -1,7 +1,7 @@
 """Tell in `fedjob try` whether ``training.vectorize`` is possible, and whether it pays.
 
-With that setting, a *host*, a process with several clients, trains a *group* of them in one pass, in which each client
-is a *lane*. This module times some clients in both ways, from the initial model ``base``.
+With that setting, a host trains a group of clients in one pass. This module times some clients in both ways, from the
+initial model ``base``.
 """
 
 # ruff: noqa: T201 - a command that prints its results

@@ -1,7 +1,7 @@
 """Find out whether a trainer's update depends on the client that a host has trained before.
 
-A *host* is a process with several clients, so a trainer that keeps state in globals leaks it from one to the next.
-`fedjob try` trains two clients in both orders, and `judge` compares their updates.
+A trainer that keeps state in globals leaks it from one client to the next. `fedjob try` trains two clients in both
+orders, and `judge` compares their updates.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,7 +1,7 @@
 """Create and describe the ledgers of a site's data sets, for `fedjob-client ledger`.
 
-A *ledger* records the training steps with differential privacy that all jobs have taken on one data set, so that the
-site can hold them to one budget. Its *order* is the Rényi order at which the steps are added up.
+A ledger lets the site hold all jobs on one data set to one budget. Its *order* is the Rényi order at which the steps
+are added up.
 """
 
 from collections.abc import Iterator

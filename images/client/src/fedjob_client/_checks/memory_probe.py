@@ -1,7 +1,6 @@
 """Measure the memory of a client, so that a local run knows how many clients fit on this machine and its GPUs.
 
-As a program, it reads a `NeedQuestion` and prints a `Need`. The *twin* is the second trainer of ``localBaseline``, and
-*ranks* are the processes of a client that trains on several GPUs.
+As a program, it reads a `NeedQuestion` and prints a `Need`. The *twin* is the second trainer of ``localBaseline``.
 
 The trainer gets a temporary state folder, and only our own loop trains: a user's may write files or log to a tracker.
 """

@@ -1,6 +1,6 @@
 """Write a client's own model, for `fedjob model pull --client`. The command line reads no client's state itself.
 
-With ``model.exclude``, each client keeps some tensors to itself, and its *own model* is the job's model plus these.
+With ``model.exclude``, each client keeps some tensors to itself, and its own model is the job's model plus these.
 
 As a program, it reads an `OwnModelRequest` from standard input, and writes the file in its argument.
 """

@@ -1,7 +1,7 @@
 """Train two clients one after the other in this process, and return digests of their updates.
 
 `fedjob try` runs this in a fresh process for each order of the two. If the digests differ, the trainer shares state
-between clients, and cannot run on a *host*, a process with several clients.
+between clients, and cannot run on a host.
 """
 
 import tempfile

@@ -2,7 +2,6 @@
 
 `fedjob init` writes them into its draft of a manifest. The reader has already guessed which column names the patient,
 which marks test rows, and which are personal. A guess is proposed only if the job gives that column no other use.
-A column's *key* is its normalised name.
 """
 
 from fedjob_client._datasets.reading.keys import name_key

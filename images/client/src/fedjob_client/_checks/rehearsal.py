@@ -1,7 +1,6 @@
 """Survey the tables of a job in one process, for `fedjob survey`, `init`, `try` and `fedjob-client check`.
 
-In a job, the survey collects a summary of each site's columns before round 1, and pools them into the *preparation*,
-the encoding of rows that all sites share. Here the same functions run without operator or network.
+The same functions as in a job run here, without operator or network.
 
 As a program, it reads a `Request` from standard input and prints a `Result`, or exits with one line on standard error.
 """

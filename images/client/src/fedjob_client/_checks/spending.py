@@ -1,7 +1,7 @@
 """Tell what a job with differential privacy for records would spend at a site, for ``fedjob-client check``.
 
 There are two budgets: the job's ``maxEpsilon``, and the site's for all jobs on a data set, whose training steps it
-records in a *ledger*. The ledger is only read here.
+records in a ledger. The ledger is only read here.
 """
 
 from bisect import bisect_right

@@ -1,7 +1,7 @@
 """Show a site's owner the summary of their table or examples, for ``fedjob-client check``.
 
-Before round 1, a job *surveys* the sites: each sends a summary of its columns, with counts, sums and a few flags. These
-functions word that very message, so the owner sees the real values that would leave the site.
+These functions describe the very message that the survey would send, so the owner sees the real values that would leave
+the site.
 """
 
 import math

@@ -1,7 +1,7 @@
 """``fedjob try``: call a trainer once in the terminal, with full tracebacks and working breakpoints.
 
-After that *trial*, it looks for a *leak*: state that the trainer passes from one client to the next on a *host*, a
-process with several clients. `Orders` trains two clients in both orders for that.
+After that trial, it looks for a *leak*: state that the trainer passes from one client to the next on a host. `Orders`
+trains two clients in both orders for that.
 """
 
 import json

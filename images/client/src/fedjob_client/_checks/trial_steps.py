@@ -1,8 +1,7 @@
 """The steps of ``fedjob try``: one client's initial model, training and evaluation, in the life cycle of a job.
 
 ``job.call`` runs a function with the trainer's state and seeds for a ``step``: (0, 0) for the initial model ``base``,
-(r, 0) for the training of round r, and (r, 1) for its evaluation. The *preparation* says how a table's columns become
-features. A tensor's *fate* says whether it is federated. A *host* is a process with several clients.
+(r, 0) for the training of round r, and (r, 1) for its evaluation. A tensor's *fate* says whether it is federated.
 """
 
 import re

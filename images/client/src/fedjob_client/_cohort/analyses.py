@@ -1,6 +1,6 @@
 """Connect a cohort with its project's analyses: their language for ``subset``, and the sums that they have sent.
 
-The *ledger* lists the expressions that the project has summed. It decides which rows hide a patient who withdraws.
+The project's ledger decides which rows hide a patient who withdraws.
 """
 
 from collections.abc import Iterator

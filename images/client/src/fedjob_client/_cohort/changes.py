@@ -1,4 +1,4 @@
-"""Change the *cohorts* of a site: the frozen rows of its projects. The functions block, and raise `ClientError`.
+"""Change the cohorts of a site. The functions block, and raise `ClientError`.
 
 A child process reads the rows, so that the agent keeps neither them nor NumPy in memory. Errors may quote the site's
 table, so they are for the site's own people. ``folder`` is one project's folder, and ``projects`` is its parent.

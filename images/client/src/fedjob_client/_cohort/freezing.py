@@ -1,6 +1,6 @@
 """Select a project's sample from the site's table, and count the rows that each step leaves out.
 
-Of the *offered* rows, those in the project's ``subset`` are *eligible*. Those of them with a value in each column of
+Of the offered rows, those in the project's ``subset`` are *eligible*. Those of them with a value in each column of
 ``complete`` are the sample. Its order follows from the values, so results do not depend on the order of the source.
 """
 

@@ -1,8 +1,8 @@
 """Find the patient whom a steward names, in the site's table and in the cohorts that were frozen from it.
 
-The steward gives the id in the policy's ``group``, or values as in ``age=63 chol=233``. The *source*, the present
-table, has all columns, but may have changed or gone. A cohort has only some columns. So each is searched by the values
-if it has their columns, and by the hashes of the rows that were found elsewhere.
+The steward gives the id in the policy's ``group``, or values as in ``age=63 chol=233``. The source, as it is now, has
+all columns, but may have changed or gone. A cohort has only some columns. So each is searched by the values if it has
+their columns, and by the hashes of the rows that were found elsewhere.
 """
 
 from collections.abc import Mapping, Sequence

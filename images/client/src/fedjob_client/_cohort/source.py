@@ -1,8 +1,7 @@
-"""Read the *source* of a cohort, a file or a query, as the site's policy describes it; and recognise its patients.
+"""Read the source of a cohort as the site's policy describes it; and recognise its patients.
 
 A patient is recognised by the id in the policy's ``group``. Without one, a row is recognised by its *mark*: a hash of
 all its numbers, categories and dates. Marks survive another order, file format or numbering, but not a corrected cell.
-A *key* is a column's normalised name.
 """
 
 from collections.abc import Iterable, Sequence

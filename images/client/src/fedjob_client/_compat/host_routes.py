@@ -1,4 +1,4 @@
-"""The names that earlier releases gave the routes of a *host*, a process with several clients.
+"""The names that earlier releases gave the routes of a host.
 
 They need a module of their own, since a single client's routes had the same names.
 """

@@ -1,6 +1,6 @@
 """Names of release 0.2.0, for code that still imports them.
 
-In that release only *hosts*, processes with several clients, had a *keeper* store each trainer's state between rounds.
+In that release only hosts had a *keeper* store each trainer's state between rounds.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,7 @@
 """The runners and services of earlier releases, for code that still imports them.
 
-Those releases had a class for each kind of task. `Steps` runs all kinds, so these classes only forward to it. A *host*
-is a process with several clients, which take *turns* on its trainer's thread. A *party* masks its clients' *input* to a
-secure sum, and has a ``handshake`` for the keys. A *note* is a function that writes a line to the site's audit log.
+Those releases had a class for each kind of task. `Steps` runs all kinds, so these classes only forward to it. A party
+has a ``handshake`` for the keys. A *note* is a function that writes a line to the site's audit log.
 """
 
 import asyncio

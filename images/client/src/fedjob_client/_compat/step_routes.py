@@ -1,7 +1,6 @@
 """The routes by which operators of releases 0.1.0 and 0.2.0 ask for a step. Each translates to ``/v1/steps``.
 
-A *step* is a round, or a *statistic*: the survey of tables, or an evaluation. Those releases had three routes for each:
-for a single client, for a *host* with several clients, and for a *party* of secure aggregation.
+Those releases had three routes for a round, and for each statistic: for a single client, for a host, and for a party.
 """
 
 from collections.abc import Awaitable, Callable

@@ -4,6 +4,9 @@
 the training; `networks` does all of it for networks. Numba's CUDA support and PyTorch are imported only if there is a
 GPU.
 
+A *link* names the kind of regression, and its kernel. A *tile* is the examples that one block of threads sums. A
+*narrow* kernel serves models with one score and few features, and a *wide* one all others.
+
 Networks use PyTorch because cuDNN is faster than our kernels would be. It takes gigabytes, so only the image
 ``client-torch`` includes it.
 

@@ -2,8 +2,7 @@
 
 The trainer of the built-in models calls `choose_training` when it is created. Regressions need Numba's CUDA support,
 and networks need PyTorch; either is first compared with the CPU on a few examples. After any problem, ``GPU`` fails,
-and ``Auto`` uses the CPU and keeps the reason. A *link* is the name of a regression's kernel.
-*Simple* trainings are those of a client without a job.
+and ``Auto`` uses the CPU and keeps the reason. *Simple* trainings are those of a client without a job.
 """
 
 import importlib.util

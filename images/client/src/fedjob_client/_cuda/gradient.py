@@ -3,8 +3,7 @@
 Examples are copied through page-locked memory on a separate stream, so that conversion to float32, copies and kernels
 overlap.
 
-A *piece* is the examples of one copy, and a *tile* those that one block of threads sums. A *narrow* model has one score
-and few features. The *link* names the kind of regression.
+A *piece* is the examples of one copy.
 
 **Bound.** With u = 2⁻²⁴, n examples, d features and r the examples that a thread sums in float32 (at most 64 with one
 score and up to 32 features, else the threads of a block, at most 128), each component differs from the exact gradient

@@ -1,11 +1,10 @@
 """CUDA kernels of the regressions.
 
-`_models.linear`, ``logistic`` and ``softmax`` are the reference. The functions with these names, the *links*, replace
-an example's scores by the derivatives, and return the loss and whether the answer was correct (1 or 0). A *narrow*
-kernel serves models with one score and few features, and a *wide* one all others. A kernel that *gathers* reads the
-rows of a batch by their numbers.
+`_models.linear`, ``logistic`` and ``softmax`` are the reference. The functions with these names, the links, replace an
+example's scores by the derivatives, and return the loss and whether the answer was correct (1 or 0). A kernel that
+*gathers* reads the rows of a batch by their numbers.
 
-The examples are cut into *tiles*. Each block sums one tile in its shared memory and writes the sums to its own row;
+The examples are cut into tiles. Each block sums one tile in its shared memory and writes the sums to its own row;
 `reduction_kernel` adds the rows in a fixed order, without atomics. Tiles depend only on the numbers of examples,
 features and classes, not on the GPU or its free memory. So the same gradient always has the same bits on one type of
 GPU, even if the data are streamed through a smaller buffer.

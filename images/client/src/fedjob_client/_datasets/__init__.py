@@ -1,11 +1,14 @@
 """The built-in data sets: read them from files, hold examples out, and divide them among clients.
 
 Each data set registers a function with ``@built_in``. `digits`, `mnist`, `cifar10`, `synthetic`, `npz` and `csv_table`
-give arrays at once. `table`, and ``images`` and ``texts`` in `media`, first need the *survey*, in which the sites agree
-on columns and classes; `fedjob_client._tables` does that. `reading` parses tables of all formats.
+give arrays at once. `table`, and ``images`` and ``texts`` in `media`, first need the survey; `fedjob_client._tables`
+does that. `reading` parses tables of all formats.
 
-A *partition* divides one data set among the clients of a simulation (`partition`, `users`, `whole_groups`). A *member*
-is a site that brings its own file, and its *offer* says how a job may read it (`offer`, `csv_guard`).
+`partition`, `users` and `whole_groups` divide one data set among the clients of a simulation. A member brings its own
+file, which a job may read only as the site's offer says (`offer`, `csv_guard`).
+
+A *grid* is a file's raw cells, a *place* is a column's position, and a *gap* is a missing value. A *side* of a split is
+training, validation or test. An example's *owner* is the index of the client that gets it.
 
 This folder imports only `fedjob_client.data`, the client's errors and the protocol. Start with `registry`.
 """

@@ -1,4 +1,4 @@
-"""The state of a project's *cohort*: the copy of its rows and columns that a site makes when it approves the project.
+"""The state of a project's cohort.
 
 The cohort is one zip file in the project's folder, which is only ever replaced as a whole. Its state is one entry, and
 has no cell of the data. Beside the folders of all projects lies the list of patients who have withdrawn.

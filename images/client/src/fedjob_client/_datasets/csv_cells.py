@@ -1,9 +1,8 @@
 """Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork.
 
-`read_examples` reads the file's raw cells, its *grid*, finds the columns of label, features, user and patient, and
-converts them to numbers. A *place* is a column's position. At a site with a policy, a `CsvGuard` checks each step
-before an error could reveal a rare value.
-A *key* is a name or a value in normalised form, and ``group`` is the column of the patient.
+`read_examples` reads the file's grid, finds the columns of label, features, user and patient, and converts them to
+numbers. At a site with a policy, a `CsvGuard` checks each step before an error could reveal a rare value. ``group`` is
+the column of the patient.
 """
 
 import math

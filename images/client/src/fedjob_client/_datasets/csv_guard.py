@@ -1,9 +1,8 @@
 """Keep a job from singling out patients in a site's ``csv`` files.
 
-The reader of the data set ``csv`` calls these checks if the site has a policy, whose terms are an `Offer`. They refuse
-a delimiter that would cut identifiers into usable numbers, and columns in which fewer than ``minCell`` patients stand
-out, since a model's update could show their rows. A `Grid` is the file's raw cells, and a *place* is a column's
-position. This module imports pyarrow, so import it only after a fork.
+The reader of the data set ``csv`` calls these checks if the site has a policy, and so an `Offer`. They refuse a
+delimiter that would cut identifiers into usable numbers, and columns in which fewer than ``minCell`` patients stand
+out, since a model's update could show their rows. This module imports pyarrow, so import it only after a fork.
 
 ``offer.own`` has the names of the parameters that the site has set, and ``offer.chosen`` those that the job has.
 """

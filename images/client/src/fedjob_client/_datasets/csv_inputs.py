@@ -2,8 +2,6 @@
 
 ``fedjob predict`` runs this module as a program for models that know no columns. It writes the rows of the file that it
 is given as JSON, or exits with code 1 and a line on standard error.
-
-A *place* is a column's position, and a *key* is its normalised name.
 """
 
 import json

@@ -2,7 +2,7 @@
 
 The files of two sites may have the same columns in another order, and averaging their weights would then mix up the
 features. So each client reports its column names to the operator, and each task names the order to use. Names are
-compared by their *keys*, which ignore letter case. A site may report only hashes of them.
+compared by their keys. A site may report only hashes of them.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Run the query in a site's policy on SQLite or PostgreSQL, and write its result as a Parquet file.
 
-Readers and trainers then know only that file, and its *untyped twin* (see `query_result`). The connection cannot write.
+Readers and trainers then know only that file, and its untyped twin (see `query_result`). The connection cannot write.
 An outage raises `StoreUnreachableError`, so that the job is tried again. This module imports pyarrow.
 """
 

@@ -3,7 +3,7 @@
 A job's ``data.parameters`` come from the coordinator, who could use them to probe the rows: by guessing that a
 patient's name is a column name, for example. So when a site admits a job, it records in an `Offer` which settings are
 its own, and which only the job has chosen. The offer travels with the data's configuration to every reader, and
-restricts the reader's options, a `Wanted`. Columns go by their *keys*: their normalised names.
+restricts the reader's options, a `Wanted`.
 
 This module must not import NumPy, since the site's policy imports it.
 """

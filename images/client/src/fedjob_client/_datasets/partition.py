@@ -3,8 +3,8 @@
 The parts are disjoint, together they are the whole data set, and none is empty: a random scheme that leaves a client
 without examples is drawn again, up to `MAX_DRAWS` times. A part that is still empty gets one example of the largest.
 
-Simulations use this for ``data.partition``. Each scheme returns the *owner* of every example, which is the index of its
-client: with the owners ``[1, 0, 1]``, client 1 gets the rows 0 and 2.
+Simulations use this for ``data.partition``. Each scheme returns the owner of every example: with the owners
+``[1, 0, 1]``, client 1 gets the rows 0 and 2.
 """
 
 import heapq

@@ -2,8 +2,8 @@
 
 The steps are: look up ``data.name``, download object URLs, validate ``data.parameters``, and create the `Source` with
 all examples. Then apply ``maxTrainSamples`` and ``maxTestSamples``, and take this client's rows of ``data.partition``.
-An example's *owner* is the index of the client that gets it. A *host* is a process with many clients. `Results` is a
-cache: ``results.once(name, compute)`` computes a value at its first use. ``rows`` is a slice if it means all rows.
+`Results` is a cache: ``results.once(name, compute)`` computes a value at its first use. ``rows`` is a slice if it means
+all rows.
 """
 
 from dataclasses import replace

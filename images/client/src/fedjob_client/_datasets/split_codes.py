@@ -1,8 +1,8 @@
 """Recognise a split that a column states in codes. Their meaning is a guess, so the user has to confirm it.
 
 For example, a column ``is_test`` with 0 and 1 probably marks the rows that must not be trained on. The job does not act
-on that guess. It gives a warning with the options that recode the column to the *sides* ``train`` and ``test``.
-A column's *key* is its name in lower case, and its *title* is that without separators: ``istest``.
+on that guess. It gives a warning with the options that recode the column to the sides ``train`` and ``test``. A
+column's *title* is its key without separators: ``istest``.
 """
 
 import json

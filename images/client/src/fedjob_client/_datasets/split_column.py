@@ -1,7 +1,7 @@
 """Recognise the words with which a column or a folder assigns examples to training, validation or test.
 
-With ``data.parameters.split``, the readers of tables, images and texts obey such a *given split*, in place of holding
-out a random share. Without it, they use `is_split_column` to warn that the job may train on test rows.
+With ``data.parameters.split``, the readers of tables, images and texts obey such a given split, in place of holding out
+a random share. Without it, they use `is_split_column` to warn that the job may train on test rows.
 """
 
 import re

@@ -1,10 +1,10 @@
 """Declare the data set ``table``, and its ``data.parameters``: a site's file with categories and missing values.
 
-All sites must encode and scale their columns alike. They agree on that in the *survey*, an exchange of summaries before
-round 1; `fedjob_client._tables` then turns the file into examples. So the loader here only raises.
+All sites must encode and scale their columns alike. They agree on that in the survey; `fedjob_client._tables` then
+turns the file into examples. So the loader here only raises.
 
-A `Cell` is a name or value as YAML reads it, a *gap* is a missing value, and `either` gives a union one error message.
-`FileFormat` has the parameters for reading the file, such as its delimiter.
+A `Cell` is a name or value as YAML reads it, and `either` gives a union one error message. `FileFormat` has the
+parameters for reading the file, such as its delimiter.
 """
 
 from typing import Annotated, Literal, TypeAlias

@@ -1,9 +1,9 @@
 """Charge each training to the job's budget, and to the site's budget for the data set.
 
 With differential privacy for records, each noisy step costs privacy, and a budget is the largest permitted epsilon.
-Costs add up as Rényi divergences of some *order*, and the total is converted to epsilon. A *ledger* is the file that
-lists the trainings so far. A training is written there before it uses an example, so a crash cannot make it free.
-A `Step` is a sampling rate with a noise multiplier, and mappings count the steps of each such kind.
+Costs add up as Rényi divergences of some order, and the total is converted to epsilon. A training is written to the
+ledger before it uses an example, so a crash cannot make it free. A `Step` is a sampling rate with a noise multiplier,
+and mappings count the steps of each such kind.
 """
 
 import math

@@ -3,9 +3,6 @@
 Differential privacy for records clips each example's gradient, but a user's `TorchTrainer` defines only the loss of a
 batch. That may be a mean, a sum or a weighted mean. Before the first training, `GradientCheck.method` tries each
 reading, an `Objective`, on synthetic examples, and keeps the one that reproduces an ordinary backward pass.
-
-A weighted mean, such as ``cross_entropy`` with class weights, divides by the mean weight of its targets: its
-*denominator*. ``attempt(f, x)`` returns ``f(x)``, or the exception that it raised.
 """
 
 import copy

@@ -2,7 +2,6 @@
 
 In a job with differential privacy, each evaluation calls `check_evaluation` first. Exact metrics may leave a client
 only for held-out rows under the unit ``Record``, and at a site that demands such privacy only with its consent.
-The *unit* is what the noise hides: one row (``Record``), or all that a client has (``Client``).
 """
 
 from pathlib import Path

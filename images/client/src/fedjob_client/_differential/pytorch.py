@@ -1,12 +1,11 @@
 """Train a `TorchTrainer` with differential privacy for records.
 
-`train_torch` replaces the trainer's own loop, and keeps its module, loss, data set and optimizer. The *mechanism* draws
-the batches and adds the noise; this module gives it the sum of the examples' clipped gradients. The *method* says how
-to compute those gradients, and was found by experiments on synthetic examples before the first training.
+`train_torch` replaces the trainer's own loop, and keeps its module, loss, data set and optimizer. The mechanism draws
+the batches and adds the noise; this module gives it the sum of the examples' clipped gradients. The method was found by
+experiments on synthetic examples before the first training.
 
-A loss with class weights divides by the examples' mean weight, which is secret. So the method has a *guess* for each
-such *denominator*, and the examples' weights are appended to their gradients, to improve it under the same noise.
-``attempt(f, x)`` returns ``f(x)``, or the exception that an example has caused.
+The denominator of a loss with class weights is secret. So the method has a *guess* for each denominator, and the
+examples' weights are appended to their gradients, to improve it under the same noise.
 """
 
 import copy

@@ -3,8 +3,8 @@
 The experiments find common mistakes. They prove nothing: the trainer is the site's own code. They use made-up
 examples, since the server learns of a refusal.
 
-They run before the first training with differential privacy for records. Their result is a `Method`: the way to compute
-this trainer's per-example gradients. A *fingerprint* stands for the content of a tensor in comparisons.
+They run before the first training with differential privacy for records. Their result is a `Method`. A fingerprint
+stands for the content of a tensor in comparisons.
 """
 
 import logging

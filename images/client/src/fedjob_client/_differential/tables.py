@@ -1,8 +1,8 @@
 """Hold a model of tables to the columns and classes that the site has fixed.
 
-The server writes the *preparation* into the model: the columns and classes, and their encoding. If it could name any
-class or column, the errors of the client would tell it which of them occur in the rows, which no noise hides. So a site
-that demands differential privacy for records lists them in its policy.
+The server writes the preparation, with the columns and classes, into the model. If it could name any class or column,
+the errors of the client would tell it which of them occur in the rows, which no noise hides. So a site that demands
+differential privacy for records lists them in its policy.
 """
 
 from fedjob_client._policy.records import record_demand

@@ -1,7 +1,7 @@
 """Replace a site's key, and leave the federation: the work of ``fedjob-client rotate`` and ``leave``.
 
 The old key signs the new one, so the other sites need not confirm it again. Both commands store their intent before
-they tell the hub, and can be repeated after a crash. The *agent* is the site's running program.
+they tell the hub, and can be repeated after a crash.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
 """Write the model of an ended job from a site's folder, for `fedjob-client export`.
 
-The site's *own* model is the job's final one with the layers that stayed at this site, or the one that it has trained
-alone. This module writes it as safetensors. Other formats belong to a *workload*, a built-in kind of job such as
-boosted trees. Nothing is sent, and no code of the job runs.
+This module writes the model as safetensors. Other formats belong to a workload. Nothing is sent, and no code of the job
+runs.
 """
 
 from pathlib import Path

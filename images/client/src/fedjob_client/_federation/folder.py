@@ -1,8 +1,7 @@
 """The state folder of a site in a federation: where each file is, and how it is read, written and locked.
 
-The site's commands and its *agent*, which polls the federation's *hub* for jobs, are separate processes, and share
-nothing but these files. The *enrolment* has the site's name and its hub's identity. A *record* is any of the folder's
-JSON files.
+The site's commands and its agent are separate processes, and share nothing but these files. A *record* is any of the
+folder's JSON files.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Carry out ``fedjob-client forget``, which removes a patient from the *cohorts*, the frozen rows of the projects.
+"""Carry out ``fedjob-client forget``, which removes a patient from the projects' cohorts.
 
 The audit log records that a cohort has changed, but not who the patient is.
 """

@@ -1,9 +1,8 @@
 """Turn the hub's notices of jobs into the site's decisions, and into the client processes that should run.
 
-The site's agent calls `SiteJobs.review` after each poll. A new decision goes into the audit log before the hub gets
-it. An approved, active job gets a *launch*: all that is needed to start its *member*, the client process that serves
-only that job. That includes the *mandate*, which says what the site has approved, and the *pass*, its credential.
-`SiteJobs.tidy` deletes what ended jobs have left. Everything here blocks on files.
+The site's agent calls `SiteJobs.review` after each poll. A new decision goes into the audit log before the hub gets it.
+An approved, active job gets a *launch*: all that is needed to start its member. That includes the mandate, and the
+*pass*, its credential. `SiteJobs.tidy` deletes what ended jobs have left. Everything here blocks on files.
 
 The `Desk` stores the jobs and decides on them. The `StatusLog` logs a line only if it differs from the last on its
 topic, and its ``attempt`` logs an error instead of raising it.

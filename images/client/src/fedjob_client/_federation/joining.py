@@ -1,10 +1,10 @@
 """The work of ``fedjob-client join``: verify the hub, ask for the owner's consent, and use the invitation.
 
-The result is the site's *enrolment*: its name, the hub's identity, and the options that later starts keep. The key and
-the consent are stored before the hub hears of them, so a second try sends the same request.
+The result is the site's enrolment, whose options later starts keep. The key and the consent are stored before the hub
+hears of them, so a second try sends the same request.
 
-The site's *offer* is its entry in the federation's catalogue of data. An *adopted* key is one that the folder had
-before it joined, and keeps using. ``draft`` has the options from which a missing policy is written.
+An *adopted* key is one that the folder had before it joined, and keeps using. ``draft`` has the options from which a
+missing policy is written.
 """
 
 import asyncio

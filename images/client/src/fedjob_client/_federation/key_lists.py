@@ -2,10 +2,8 @@
 
 Secure aggregation is safe only if all sites have the same list, and the hub that sends it is not trusted. So the sites'
 people compare its fingerprint, the ``code``, by another way.
-A list that an honest hub cannot have sent raises an *alarm*.
 
-The site's `KeyRecord` has the newest list, the *accepted* ones, and any alarm. A list is accepted if a person has
-confirmed it, or if it differs from the last accepted one only by keys that their predecessors have signed.
+The site's `KeyRecord` has the newest list, the accepted ones, and any alarm.
 """
 
 import asyncio

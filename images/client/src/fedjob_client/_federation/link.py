@@ -1,6 +1,6 @@
 """A site's connection to its federation's hub: verify the hub, follow its changes of key or address, and log in.
 
-Each side proves its key by signing the other's random challenge, the hub first. The site's *enrolment* has the hub's
+Each side proves its key by signing the other's random challenge, the hub first. The site's enrolment has the hub's
 identity, and a new identity counts only if the previous key has signed it.
 """
 

@@ -1,15 +1,14 @@
 """The agent, a site's long-running program in a federation.
 
-Five loops run side by side. `_exchange` polls the hub with the site's decisions, and gets a *notice* of the jobs and
+Five loops run side by side. `_exchange` polls the hub with the site's decisions, and gets a notice of the jobs and
 projects. `_watch` sees a person edit the policy or approve a job. `_publish` sends the site's offer for the catalogue,
 `_collect` fetches results, and `_expire` deletes the rows of ended projects. Any news leads to `_reconsider`, which
-decides on everything anew, and starts or stops the *members*, one client process for each approved job. At a site
-with training pods, `_sweep` deletes those that have no member.
+decides on everything anew, and starts or stops the members. At a site with training pods, `_sweep` deletes those that
+have no member.
 
-The *offer* describes the site's data to the coordinator, and a *snapshot* is an offer with the policy and the file
-versions that it was made from. A job's *analysis* is all that it may ask of the site; the `Desk` stores it.
-``self._status.attempt(topic)`` logs an error of its block instead of raising it, and ``topic in self._status`` is then
-true until the block succeeds.
+A *snapshot* is an offer with the policy and the file versions that it was made from. The `Desk` stores each job's
+analysis. ``self._status.attempt(topic)`` logs an error of its block instead of raising it, and
+``topic in self._status`` is then true until the block succeeds.
 """
 
 import asyncio

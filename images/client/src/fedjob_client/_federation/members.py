@@ -1,9 +1,9 @@
-"""Start, restart and stop the *members* of a site's agent: one client process for each approved job.
+"""Start, restart and stop the members of a site's agent.
 
-The agent passes the wanted members to `Members.keep`, each as a *launch* with its options and its approved job. A
-member that crashes starts again after a pause. One that repeatedly cannot start makes the site refuse its job.
+The agent passes the wanted members to `Members.keep`, each as a launch. A member that crashes starts again after a
+pause. One that repeatedly cannot start makes the site refuse its job.
 
-A project has many short jobs. On Linux, their members are copies of a *fork server*, an idle process that has imported
+A project has many short jobs. On Linux, their members are copies of a fork server, an idle process that has imported
 the client already. That process never reads a job or any data.
 """
 

@@ -1,7 +1,7 @@
 """The command-line options with which a site joins a federation, and finds its state directory afterwards.
 
-The *enrolment* is the record that ``join`` stores there: the hub, the site's name and the `AgentOptions`. Every start
-of the client imports this module, so it imports little. The docstrings of the fields are the texts of ``--help``.
+The enrolment keeps the `AgentOptions`. Every start of the client imports this module, so it imports little. The
+docstrings of the fields are the texts of ``--help``.
 """
 
 import os

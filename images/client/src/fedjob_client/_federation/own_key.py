@@ -1,6 +1,6 @@
 """Store the private key with which a site proves its identity to its federation, and replace it safely.
 
-A key file holds a *secret* of 32 bytes in hexadecimal. The *successor* is the new key during a change. It is written to
+A key file holds a secret of 32 bytes in hexadecimal. The *successor* is the new key during a change. It is written to
 disk before it is sent to the hub, and replaces the current key once the hub shows that it has it. So after a crash at
 any point, the site still has the key that the hub knows.
 """

@@ -1,8 +1,7 @@
 """Apply the options of ``fedjob-client join`` that concern the site's policy, such as ``--data`` and ``--set``.
 
 At the first start they draft the policy. A container repeats them at every start, and ``join`` never changes a policy,
-so from then on they only have to agree with it. A *base* is a pretrained model that jobs may fine-tune. A data set's
-*offer* lists the columns that jobs may use.
+so from then on they only have to agree with it. Here a base is a pretrained model that jobs may fine-tune.
 """
 
 from collections.abc import Iterator

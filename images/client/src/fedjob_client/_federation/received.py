@@ -1,9 +1,7 @@
 """Find the model that a site has received at the end of a job, for `fedjob-client predict` and `export`.
 
-A site of a federation has an *agent*, which stores each job's results in its folder. A *member* without an agent keeps
-the final model in its state directory. The site's *own* model is the received one with the layers that stayed at the
-site (``model.exclude``), or the one that it has trained alone. An *analysis* is all that a job may ask of the sites,
-which approve its digest. A job may have several *runs*, each with its own results.
+In a federation, the agent stores each job's results in its folder. A member without an agent keeps the final model in
+its state directory. A job may have several runs.
 """
 
 from collections.abc import Iterator

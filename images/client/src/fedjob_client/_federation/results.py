@@ -1,8 +1,8 @@
 """Fetch the model and the report of a complete job from the hub, and store them for the site's people.
 
 The agent downloads each file in pieces, so it can resume, and verifies its digest. A *receipt* lists the stored files,
-so one that a person has moved away is not fetched again. No result is ever overwritten. A *notice* is the hub's
-description of a job, with its state and its files; ``target`` is the site's folder for that job's results.
+so one that a person has moved away is not fetched again. No result is ever overwritten. A job's notice has its state
+and its files; ``target`` is the site's folder for that job's results.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
 """Send a site's HTTP requests to its federation's hub, and explain their failures to the site's people.
 
 The hub is not trusted, so each answer has limits on its time and size, and redirects are not followed. A *route* is the
-hub's address with the certificate authorities and the proxy for it. It follows from the *enrolment*, the record that
-the site has stored when it joined.
+hub's address with the certificate authorities and the proxy for it. It follows from the enrolment.
 """
 
 import os

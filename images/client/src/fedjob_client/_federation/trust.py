@@ -1,7 +1,6 @@
 """Decide which of the hub's lists of public keys a site trusts for secure aggregation. No file is read.
 
-A list is *accepted* once a person has confirmed it, or if it differs from the last accepted one only by keys that their
-predecessors have signed. A list that an honest hub cannot have sent sets the *alarm*, under which no new list is used.
+Under the alarm, no new list is used.
 """
 
 from collections.abc import Collection, Mapping

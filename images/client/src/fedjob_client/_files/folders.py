@@ -1,6 +1,6 @@
-"""Give each client of this process its own working folder, a *mirror* of the project's folder.
+"""Give each client of this process its own working folder, a mirror.
 
-A *host* has thousands of clients, of which few write files. So it lends one *spare* mirror to all, and a client that
+A host has thousands of clients, of which few write files. So it lends one *spare* mirror to all, and a client that
 changes it becomes its owner. The host imports the trainer in a mirror of its own, whose new files all its clients get.
 """
 

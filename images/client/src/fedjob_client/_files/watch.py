@@ -1,8 +1,8 @@
 """Follow the files that a user's code opens, through Python's audit events.
 
-A client works in a *mirror*, whose links lead to the user's files. Before a write, the link is replaced, so that the
-write stays with the client. A path outside the mirror is *shared*: a write to it is noted, and so is a read of what
-another client has written. Native code sends no events, so its common writers are wrapped. Other programs are not seen.
+Before a write, the file's link in the mirror is replaced, so that the write stays with the client. A path outside the
+mirror is *shared*: a write to it is noted, and so is a read of what another client has written. Native code sends no
+events, so its common writers are wrapped. Other programs are not seen.
 """
 
 import errno

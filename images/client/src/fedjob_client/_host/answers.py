@@ -1,7 +1,7 @@
 """Ask a host's clients the same question one after the other, for a caller that waits only some seconds.
 
-A *host* is a process with many clients. Asking thousands of them, as for their numbers of examples, takes longer than
-one request of the operator may. So each request gets the answers that are ready, and the next asks for the rest.
+Asking thousands of clients, as for their numbers of examples, takes longer than one request of the operator may. So
+each request gets the answers that are ready, and the next asks for the rest.
 """
 
 import asyncio

@@ -1,10 +1,8 @@
 """The clients of one process, each of which behaves as if it had a process of its own.
 
-Such a process is a *host*. It creates a client's trainer for each call, restores its state from files, and drops it
-afterwards. So its memory does not grow with its clients, and a restart changes nothing. A client that would lose
-something that way stays in memory, as a *resident*. A *step* is a call that may change the state: the creation of the
-initial model, a training or an evaluation. A *guest* is a client of another host of a stateless group, which trains
-here in one round.
+A host creates a client's trainer for each call, restores its state from files, and drops it afterwards. So its memory
+does not grow with its clients, and a restart changes nothing. A client that would lose something that way stays in
+memory, as a *resident*.
 """
 
 from collections.abc import Callable

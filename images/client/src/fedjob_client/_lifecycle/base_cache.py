@@ -1,7 +1,6 @@
 """Let a host load pretrained weights once, although it creates a new trainer for each call.
 
-A *host* is a process that trains many clients in turn. The *base* is the frozen part of a `TorchTrainer`'s module. The
-host's loader passes the trainer's factory through `BaseCache.wrap`. The constructor then runs as usual, but its
+The host's loader passes the trainer's factory through `BaseCache.wrap`. The constructor then runs as usual, but its
 ``make_model`` returns a copy of an earlier result, in which the frozen parameters share their memory.
 
 - A user's class with ``shared = "trainable"`` may build another module for each client. So a client's first module is

@@ -1,8 +1,8 @@
 """Count the examples of a host's clients without constructing a `TorchTrainer` for each of them.
 
-A *host* is a process with many clients, and reports their numbers of examples before round 1. If the constructor cannot
-tell the clients apart, one unused (*blank*) trainer can count for all: it is given each client's context in turn.
-Whenever that is not certain, there is no answer here, and the host constructs the client's own trainer.
+A host reports its clients' numbers of examples before round 1. If the constructor cannot tell the clients apart, one
+unused (*blank*) trainer can count for all: it is given each client's context in turn. Whenever that is not certain,
+there is no answer here, and the host constructs the client's own trainer.
 """
 
 import os

@@ -2,8 +2,8 @@
 
 A `Fingerprint` covers one attribute with every object that pickle would reach from it. A `Snapshot` has the
 fingerprints of all attributes at one moment. The client takes one after the constructor and one after each step, and
-stores the attributes that differ. A *leaf* is an object that is hashed whole, such as an array. A *shared* object
-belongs to the process, such as a global data set, and counts only by its identity.
+stores the attributes that differ. A *leaf* is an object that is hashed whole, such as an array. A shared object counts
+only by its identity.
 
 Digests are compared within one process and never stored. The order of `Fingerprint.objects` is stored, however: a state
 file refers to an object by its position there. So the order of the walk must not change.

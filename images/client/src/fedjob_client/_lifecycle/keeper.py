@@ -1,8 +1,7 @@
 """Give each step of a client the state that the step before it has left, whichever process has run that one.
 
-A *step* is the creation of the initial model, a training or an evaluation. The *state* is whatever the trainer carries
-from one step to the next, such as an optimizer's moments, together with the global random generators. Each loaded job
-has one `StateKeeper`, and uses it for every call of its trainer::
+The state includes the global random generators. Each loaded job has one `StateKeeper`, and uses it for every call of
+its trainer::
 
     keeper.begin(step)        # restores the state; if this returns false, `create` makes a new trainer
     with keeper.running():    # stores the state, unless the block raises
@@ -12,8 +11,7 @@ has one `StateKeeper`, and uses it for every call of its trainer::
 A repeated step thus starts where its first run did. A state that cannot be stored does not fail the job: it stays in
 the trainer, and `StateKeeper.problem` says why.
 
-A *host* is a process that runs many clients in turn. A *member* is a client that a site runs under its own policy.
-*Personal layers* stay at their client. The `TrainerProfile` has what the process knows of the trainer's class.
+The `TrainerProfile` has what the process knows of the trainer's class.
 """
 
 import logging

@@ -1,10 +1,8 @@
 """One client's job in memory. Every step of every client passes through `Loaded.call`.
 
-A *step* is the creation of the initial model, a training or an evaluation. `call` gives the trainer its identity and
-its stored state, runs the step, and stores the new state. A trainer whose training has raised is *stale*: the next call
-replaces it, as a restart would. With ``training.localBaseline``, a *twin* of the job holds the separate trainer of the
-model that the client trains alone. The *survey* compares the sites' columns before round 1, and gives the
-*preparation*: the rules by which rows become examples. A *host* is a process with many clients.
+`call` gives the trainer its identity and its stored state, runs the step, and stores the new state. A trainer whose
+training has raised is *stale*: the next call replaces it, as a restart would. With ``training.localBaseline``, a *twin*
+of the job holds the separate trainer of the model that the client trains alone.
 """
 
 import gc

@@ -1,10 +1,8 @@
 """Import a job's trainer, and create it for a client.
 
-A process has one `TrainerLoader` for its job. A single client calls `load` once; a *host*, which runs many clients in
-turn, does so for each call. A *member* is a client that a site has started under its own policy. `load` returns a
-`Loaded` job, whose trainer is wrapped where needed: in `Personal` for layers that stay at the client, and in
-`TableTrainer` for data that need a *survey* before the trainer can exist. The survey compares the sites' columns, and
-gives the *preparation* by which rows become examples. A *base* is a model's frozen, pretrained part.
+A process has one `TrainerLoader` for its job. A single client calls `load` once; a host does so for each call. `load`
+returns a `Loaded` job, whose trainer is wrapped where needed: in `Personal` for layers that stay at the client, and in
+`TableTrainer` for data that need a survey before the trainer can exist.
 """
 
 import copy

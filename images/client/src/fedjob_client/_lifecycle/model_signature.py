@@ -1,10 +1,9 @@
 """Learn how a client numbers its classes, and which pretrained weights its trainer has loaded.
 
 Updates of equal shape can still be incompatible: output 0 may be "cat" at one site and "dog" at another, or two
-adapters may sit on different frozen weights (the *base*). So each training and evaluation runs through
-`MeaningTracker.observed`, and its report carries a signature of both, the `Meaning`. The job compares the signatures of
-its clients. A trainer may declare ``class_to_idx`` and ``base_digest``; otherwise they are read from its PyTorch data
-sets and its module.
+adapters may sit on different bases. So each training and evaluation runs through `MeaningTracker.observed`, and its
+report carries a signature of both, the `Meaning`. The job compares the signatures of its clients. A trainer may declare
+``class_to_idx`` and ``base_digest``; otherwise they are read from its PyTorch data sets and its module.
 """
 
 import logging

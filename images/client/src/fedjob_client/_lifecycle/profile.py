@@ -1,10 +1,8 @@
 """Facts about a job's trainer that a process learns once, and uses for all its clients.
 
-If a trainer does not declare its state, its client stores the attributes that a step has changed. Two facts are needed
-for that. An object is *shared* if it belongs to the process rather than to one client, as in ``self.data =
-GLOBAL_DATA``; it is neither hashed nor stored. An attribute is *unstable* if the constructor gives it another value
-each time, as in ``self.id = uuid4()``; it is always stored. A host, which runs many clients in turn and drops each
-trainer after its call, learns both by constructing its first trainer three times.
+If a trainer does not declare its state, its client stores the attributes that a step has changed. For that it must know
+which objects are shared, and which attributes are unstable. A host, which drops each trainer after its call, learns
+both by constructing its first trainer three times.
 """
 
 import functools

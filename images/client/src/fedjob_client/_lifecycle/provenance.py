@@ -3,7 +3,7 @@
 Each training's report carries them, so that the job can warn when a client's files or code change, or when clients run
 different code. A fingerprint has the form ``scope:value``, and only values of one scope can be compared. That of the
 data is an HMAC under a key that the aggregator lacks, so it cannot test guesses about the rows. A job with differential
-privacy gets none for the data. A *member* is a client that a site runs under its own policy.
+privacy gets none for the data.
 """
 
 import hmac

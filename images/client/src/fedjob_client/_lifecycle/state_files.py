@@ -1,9 +1,9 @@
 """Read and write the files that hold a trainer's state between steps.
 
-A *step* is a training or an evaluation. One that changes the state leaves a file in the client's folder:
-``trainer-3-0.state`` after the training of round 3, ``trainer-3-1.state`` after its evaluation. A step starts from the
-last file before it. That file is kept beside the new one, so a step that is repeated after a crash starts from the same
-state. A file is an xxh3-128 checksum, followed by the fields of `Kept` as a pickled dict.
+A step that changes the state leaves a file in the client's folder: ``trainer-3-0.state`` after the training of round 3,
+``trainer-3-1.state`` after its evaluation. A step starts from the last file before it. That file is kept beside the new
+one, so a step that is repeated after a crash starts from the same state. A file is an xxh3-128 checksum, followed by
+the fields of `Kept` as a pickled dict.
 """
 
 import os

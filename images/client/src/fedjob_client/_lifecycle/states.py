@@ -1,13 +1,11 @@
 """Take the state out of a trainer after a step, and put it back into a new or used one.
 
-The state is whatever a trainer carries from round to round. There is a class for each way to know it: `TrainerState`
-for our trainers, which have none; `ExplicitState` for a trainer with a ``state_dict``; and `InferredState`, which
-compares all attributes with their *fresh* values, those after the constructor. The client's `StateKeeper` chooses one,
-and writes the captured `Kept` to a file.
+There is a class for each way to know the state: `TrainerState` for our trainers, which have none; `ExplicitState` for a
+trainer with a ``state_dict``; and `InferredState`, which compares all attributes with their *fresh* values, those after
+the constructor. The client's `StateKeeper` chooses one, and writes the captured `Kept` to a file.
 
-A `Snapshot` has a hash of each attribute. The `TrainerProfile` knows which objects are *shared* by all clients of the
-process, and so are not stored, and which attributes are *unstable*: different after each constructor, and always
-stored. A *host* is a process with many clients, which drops each trainer after one call.
+A `Snapshot` has a hash of each attribute. The `TrainerProfile` knows which objects are shared, and which attributes are
+unstable.
 """
 
 import logging

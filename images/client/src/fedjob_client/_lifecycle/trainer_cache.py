@@ -1,9 +1,8 @@
 """Reuse one stateless `TorchTrainer` across the clients of a host, to avoid rebuilding its module.
 
-A *host* is a process that trains many clients in turn, as a rule with a new trainer for each call. It asks
-`TrainerCache.trainer` for that trainer, and calls `release` afterwards. A trainer's *fingerprint* is a digest of all
-that a training depends on, besides the client's context and the round's model. Trainers with equal fingerprints give
-equal results, so one can stand in for the other.
+As a rule, a host has a new trainer for each call. It asks `TrainerCache.trainer` for that trainer, and calls `release`
+afterwards. A trainer's *fingerprint* is a digest of all that a training depends on, besides the client's context and
+the round's model. Trainers with equal fingerprints give equal results, so one can stand in for the other.
 """
 
 from collections.abc import Callable

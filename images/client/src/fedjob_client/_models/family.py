@@ -1,8 +1,8 @@
 """The base classes of the built-in regressions, such as linear, logistic, Poisson and Cox.
 
-A *family* is a model that also gives the derivatives of its log-likelihood. For Newton's method, each site computes the
-score ``(p,)`` and the information ``(p, p)`` over its rows; their sums are those of the pooled data. A family's
-*traits* tell the report its title, and whether its coefficients are shown as ratios.
+A family gives the derivatives of its log-likelihood. For Newton's method, each site computes the score ``(p,)`` and the
+information ``(p, p)`` over its rows; their sums are those of the pooled data. A family's *traits* tell the report its
+title, and whether its coefficients are shown as ratios.
 """
 
 from abc import abstractmethod

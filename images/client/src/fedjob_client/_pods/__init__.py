@@ -1,6 +1,6 @@
 """Train a site's job in a pod of its own, which gets a GPU and the data, but no key and no network.
 
-The job's *member* stays in the agent's pod, with the site's keys, policy, masks, ledgers and audit log. It dials the
+The job's member stays in the agent's pod, with the site's keys, policy, masks, ledgers and audit log. It dials the
 training pod, sends it the job's code, state and models, and takes what comes back as untrusted input.
 
 - In the member: `work` answers a task, `training_pod` keeps a pod ready, and `conversation` speaks to it. `answers`,

@@ -1,8 +1,13 @@
 """A site's policy, which limits what another organisation's jobs may do with its data, and the site's audit log.
 
 A server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
-`policy` has the schema of ``site.yaml``, and `admission` holds a job to it. In a federation, a *mandate* records what
-the site's people have approved, and `job_policy` narrows the policy to that. `placement` decides whether a job trains
-in a pod. No row is read here: the rules on rows are in `_tables`. This folder may import the protocol and `_datasets`,
-but not NumPy. Start with `admission`.
+`policy` has the schema of ``site.yaml``, and `admission` holds a job to it. In a federation, `job_policy` narrows the
+policy to a job's mandate. `placement` decides whether a job trains in a pod. No row is read here: the rules on rows are
+in `_tables`.
+
+An *entry* is one item of ``data`` in the policy: a path, and the parameters that the site fixes, its ``model_extra``.
+Its *reader*, or format, is the built-in data set for it, such as ``table``. A *strict* policy may list in an entry's
+``offer`` the only columns that jobs see; the others are *withheld*. A site's *terms* are the plain facts of its policy.
+
+This folder may import the protocol and `_datasets`, but not NumPy. Start with `admission`.
 """

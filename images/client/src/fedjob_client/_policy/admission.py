@@ -2,8 +2,8 @@
 
 The client calls it when a server assigns a job, the site's agent before it asks a person for an approval, and
 ``fedjob-client check`` for a manifest. No row is read here. Most rules are in `fedjob_protocol._policy.rules`, so that
-the coordinator can foresee a refusal. They read the site's *terms*, the plain facts of its policy, and yield
-*objections*, of which `refuse` raises the first. The job that comes back has the site's files and settings filled in.
+the coordinator can foresee a refusal. They read the site's terms, and yield *objections*, of which `refuse` raises the
+first. The job that comes back has the site's files and settings filled in.
 """
 
 from typing import Final

@@ -1,9 +1,8 @@
 """Keep a data set of a strict policy consistent with its ``offer``, the list of the only columns that jobs see.
 
-An *entry* is one data set of the policy, and a *key* is a column's name without differences of spelling. `settled`
-runs when the policy is read. `narrowed` runs for each approved job, which gets only the columns that were on offer at
-its approval. A column that is not offered is also removed from the entry's other parameters (``model_extra``), because
-a job may see those in an answer or an error message.
+`settled` runs when the policy is read. `narrowed` runs for each approved job, which gets only the columns that were on
+offer at its approval. A column that is not offered is also removed from the entry's other parameters (``model_extra``),
+because a job may see those in an answer or an error message.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -1,4 +1,4 @@
-"""Decide which parameters of a site's images or texts, its *examples*, a job may set.
+"""Decide which parameters of a site's images or texts a job may set.
 
 The site decides how its files are read and which columns exist. A job may list the classes of all sites, and repeat
 what the site has stated. This runs when a job is admitted, and reads no file.

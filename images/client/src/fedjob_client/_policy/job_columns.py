@@ -1,7 +1,7 @@
 """Find the columns that a job names, and those that it may use, from its settings alone.
 
 A site compares them with the columns that it offers, shows them on the consent screen, and holds each later task to
-them. Columns are given as *keys*: their names without differences of spelling. No file is read.
+them. Columns are given as keys. No file is read.
 
 A job names columns in ``data.parameters``, in ``privacy.columns``, or through its workload, as in a study's formula.
 """

@@ -1,10 +1,8 @@
 """Replace the name of a job's data set by the site's file, and merge the parameters of job and site.
 
 This is the part of a job's admission that only the site can do, since the coordinator sees neither paths nor the site's
-parameters. The *reader* is the built-in data set that reads the file, such as ``table``. The result carries an `Offer`,
-which tells the reader which parameters come from the site and which from the job. A job's parameters may be guesses
-about the rows, so the reader must not confirm them. A *strict* policy may list the only columns that jobs see; the
-others are *withheld*. The site's parameters are the further keys of its entry for the data set, ``model_extra``.
+parameters. The result carries an `Offer`, which tells the reader which parameters come from the site and which from the
+job. A job's parameters may be guesses about the rows, so the reader must not confirm them.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,9 +1,8 @@
 """Narrow a site's policy to one job of its federation.
 
-In a federation, the site's *agent* gets a person's approval for each job, and records it as a *mandate*. It then starts
-a *member*, a client process for that job alone. `under_mandate` gives that member's policy: only the approved columns,
-the other sites' public keys that it has confirmed for secure aggregation, and the trainer and algorithm in the approved
-code or image. A policy that relies on an agent accepts no job without one.
+`under_mandate` gives the policy of the job's member: only the approved columns, the other sites' public keys that it
+has confirmed for secure aggregation, and the trainer and algorithm in the approved code or image. A policy that relies
+on an agent accepts no job without one.
 """
 
 from typing import Any

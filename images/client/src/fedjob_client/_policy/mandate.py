@@ -1,8 +1,7 @@
-"""The *mandate*: a site's record of what it has approved for one job of its federation.
+"""The mandate: a site's record of what it has approved for one job of its federation.
 
-The site's agent writes it to a file, and starts a *member*, a client process for that job alone. The member compares
-the job and each of its tasks with the mandate's *analysis*: all that the job may ask of the site. So a server cannot
-ask for more than a person has seen.
+The site's agent writes it to a file, and starts a member. The member compares the job and each of its tasks with the
+mandate's analysis. So a server cannot ask for more than a person has seen.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
-"""The file in which a job's client process, its *member*, tells the site's agent that it refuses an approved job.
+"""The file in which a member tells the site's agent that it refuses an approved job.
 
 Only the member reads the rows, so only it can find that a group is too small, for example. The agent reports that to
-the federation's hub as the site's *verdict* on the job. A refusal has a *basis*: a digest of the approved job (its
-*mandate*), the policy and the files. When that changes, the refusal is void.
+the federation's hub as the site's verdict on the job. A refusal has a *basis*: a digest of the mandate, the policy and
+the files. When that changes, the refusal is void.
 """
 
 from datetime import datetime, timedelta

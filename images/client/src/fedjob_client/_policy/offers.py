@@ -1,11 +1,9 @@
 """Decide which built-in data set reads a file that a site offers, and which of its parameters a job may set.
 
-An *entry* is one item of ``data`` in the site's policy: a path, and parameters that the site fixes. Its *reader*, or
-format, is the built-in data set for it, such as ``table``. A job may choose the analysis. It may not choose how the
-file is read, because that could single out rows. These functions run when a job is admitted, and read no row.
+A job may choose the analysis. It may not choose how the file is read, because that could single out rows. These
+functions run when a job is admitted, and read no row.
 
-The site's parameters are the entry's ``model_extra``. ``csv`` reads only numbers. ``table`` reads any columns, but
-needs a policy that allows ``statistics``. A *strict* policy may list a table's only visible columns in ``offer``.
+``csv`` reads only numbers. ``table`` reads any columns, but needs a policy that allows ``statistics``.
 """
 
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,7 @@ A mistake must never drop a rule silently, so unknown and repeated keys are erro
 the file. A client reads its policy once with `read_site`. A federation's agent reads it whenever it changes, with
 `read_rules`, and the commands that edit a policy check the result with `edited_policy`.
 
-An *entry* is one data set of the policy, and its *reader* the built-in data set that reads its file. A *base* is a
-pretrained model. A *strict* policy may list in an entry's ``offer`` the only columns that jobs see.
+Here a base is a pretrained model.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """A site's durable record of a project's analyses: its ledger, whose turn it is, and how many were refused.
 
-The *ledger* lists the expressions that the project has summed. It has no data, and all sites must judge the next
-analysis against the same one. They achieve that by a two-phase commit:
+The ledger has no data, and all sites must judge the next analysis against the same one. They achieve that by a
+two-phase commit:
 
 1. An analysis takes the *turn*, and the site tells its committed entry. No earlier analysis can go on from here, so
    nobody waits for a lock, and a killed job leaves none behind.

@@ -1,4 +1,4 @@
-"""Extract a site's *terms* from its policy: the plain facts that the rules in `fedjob_protocol._policy` read.
+"""Extract a site's terms from its policy, for the rules in `fedjob_protocol._policy`.
 
 The coordinator builds the same structure from what the sites have published, to foresee their refusals. That is why
 those rules do not take the policy itself.

@@ -1,7 +1,7 @@
 """Describe a site's answers to its server for the audit log, and replace an answer that cannot be delivered.
 
-The server relays the operator's HTTP requests to a *member*, a client that only connects out. The description is made
-from the very body that goes back, its *view*, so no route can answer without a line in the log. No file is read.
+The description is made from the very body that goes back, its *view*, so no route can answer without a line in the log.
+No file is read.
 
 A view is parsed JSON, whose kind shows in its keys. ``sum`` or ``party`` marks a participant of a secure sum,
 ``answers`` a step with results by client, ``question`` a survey of the columns, ``base`` an evaluation of a model, and

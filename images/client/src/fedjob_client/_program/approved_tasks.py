@@ -1,8 +1,7 @@
 """Compare each task that a server sends with the analysis that the site's people have approved.
 
-The *analysis* is all that a job may ask of a site, and the *mandate* is the site's record of its approval. The job's
-client process calls these functions before it works on a task. Each yields the differences that it finds. They name
-only what the server has sent, so the server may read them. No file is read.
+The member calls these functions before it works on a task. Each yields the differences that it finds. They name only
+what the server has sent, so the server may read them. No file is read.
 """
 
 from collections.abc import Iterable, Iterator

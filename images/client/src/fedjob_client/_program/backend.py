@@ -1,7 +1,7 @@
 """Tell the operator on which device a client trains, why that is not a GPU, and whether it leaves GPUs idle.
 
 The device and that reason are the client's *placement*, which the job's status shows. A trainer of tables exists only
-after the *survey*, which compares the sites' columns before round 1. Until then, its placement is a forecast.
+after the survey. Until then, its placement is a forecast.
 """
 
 import logging

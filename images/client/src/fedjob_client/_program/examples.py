@@ -1,7 +1,7 @@
 """Read the images or texts of a request to ``/predict``, and turn a trainer's outputs for them into its answer.
 
 This serves every trainer on the data sets ``images`` and ``texts``, also a custom one. New inputs pass through the same
-readers as a site's files. *Samples* are held-out examples, which are returned with their true labels or continuations.
+readers as a site's files.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Load a *host*, one process that serves many clients of a job, and describe its clients to the operator.
+"""Load a host, and describe its clients to the operator.
 
 Only the first client is loaded at the start. The examples of the others are counted when the operator asks.
 """

@@ -1,8 +1,8 @@
 """Load a job's trainer, data and model for the running client.
 
 This adds two things to the plain loading of a trainer: a site's rules on the rows that it has read, and for a model
-server, the download of the model to serve. One of those rules needs the site's *history*, the sets of rows that earlier
-jobs have used: two jobs whose rows differ by one patient would reveal that patient.
+server, the download of the model to serve. One of those rules needs the site's history: two jobs whose rows differ by
+one patient would reveal that patient.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,7 @@
-"""Hold a job of a federation to its *mandate*, the site's record of what its people have approved.
+"""Hold a job of a federation to its mandate.
 
-The site's agent starts a *member*, a client process, for each approved job. The member shows this guard everything that
-the server sends before it works on it: the job, each task, each model, and each *roster*, the parties of a secure sum.
-The guard refuses whatever differs from the approved *analysis*, which is all that the job may ask. The site's policy
-applies as well.
+The member shows this guard everything that the server sends before it works on it: the job, each task, each model, and
+each roster. The guard refuses whatever differs from the approved analysis. The site's policy applies as well.
 """
 
 import logging

@@ -1,8 +1,8 @@
-"""Narrow a client's settings to its *mandate*, the record of the one job that its site has approved.
+"""Narrow a client's settings to its mandate.
 
-The *agent*, a site's permanent process in a federation, starts a client for each approved job, and names the mandate's
-file in that client's environment. ``settings.site`` is the site's *policy*: all that any job may use. The mandate
-limits it to the approved columns, and adds the job's code and the sites' public keys for secure sums.
+The agent starts a client for each approved job, and names the mandate's file in that client's environment.
+``settings.site`` is the site's policy: all that any job may use. The mandate limits it to the approved columns, and
+adds the job's code and the sites' public keys for secure sums.
 
 This runs at the client's start, before the number of threads is set, so it must not import NumPy.
 """

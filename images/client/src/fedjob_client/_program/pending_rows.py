@@ -1,7 +1,7 @@
 """Keep the rows of a federation's job out of the site's history until the job's first task.
 
-The *history* has the sets of rows that jobs have used, and a strict site refuses a set that is nearly equal to one of
-them. Another site may still refuse this job. It has then revealed nothing, and must not block its corrected version.
+A strict site refuses a set of rows that is nearly equal to one in its history. Another site may still refuse this job.
+It has then revealed nothing, and must not block its corrected version.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,8 +1,8 @@
 """Answer ``POST /predict`` of a client or a model server, with the last model that it has received.
 
 The route calls one ``predict_for_…`` function, by the job's kind of data: arrays of numbers, images or texts, a table,
-or a CSV file of numbers. A request has either new inputs, or asks for *samples*: held-out examples with their labels.
-The trainer predicts in its own thread, so a request waits for a running training.
+or a CSV file of numbers. A request has either new inputs, or asks for samples. The trainer predicts in its own thread,
+so a request waits for a running training.
 """
 
 import asyncio

@@ -1,8 +1,7 @@
-"""Decide which refusals of a job's client process, its *member*, are the site's verdict on the whole job.
+"""Decide which refusals of a member are the site's verdict on the whole job.
 
 The member writes those to a file in the job's folder. The site's agent then stops the member, and tells the hub. A
-refusal has a *basis*, the digest of job, policy and files, and is void once one of them changes. The *mandate* is the
-site's record of the approved job.
+refusal has a *basis*, the digest of job, policy and files, and is void once one of them changes.
 """
 
 import logging

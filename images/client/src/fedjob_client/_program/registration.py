@@ -1,8 +1,8 @@
 """Membership in a job that a server elsewhere runs: register, fetch the operator's requests, and answer them.
 
-A *member* is a client at a site. It only opens connections to its server, and fetches requests by a *poll*, which the
-server holds open until it has some. Its API for jobs is called in memory, not over the network. In a federation, the
-site's *agent* starts the member, and the server is a *hub*, which passes its messages on to the job's aggregator.
+A member only opens connections to its server, and fetches requests by a poll, which the server holds open until it has
+some. Its API for jobs is called in memory, not over the network. In a federation, the site's agent starts the member,
+and the server is a hub, which passes its messages on to the job's aggregator.
 """
 
 import asyncio

@@ -1,9 +1,8 @@
 """The HTTP routes below ``/v1``, by which the operator gives a client its job and the job's steps.
 
-Each route parses its message and calls the client's `Service`. A *host* is one process for many clients. A *member*, a
-client at a site, opens no port for these routes: it fetches the requests from its server, and calls them in memory.
-The service and the API's texts call it an *outside* or *external* client. In a secure sum, the *roster* lists the
-parties that mask their inputs, and the *seal* is the final list of those that count.
+Each route parses its message and calls the client's `Service`. A member opens no port for these routes: it fetches the
+requests from its server, and calls them in memory. The service and the API's texts call it an outside or external
+client.
 """
 
 import logging

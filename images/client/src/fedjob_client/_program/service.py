@@ -1,11 +1,10 @@
 """The state of a running client, which its HTTP routes call: the loaded job, its steps, and the connection.
 
-A client in a pod gets its job at its start. A *member* runs at a site and gets jobs from another organisation's server,
-through `Service.take_job`; each passes the site's policy, and every message is audited. A *host* is one process for
-many clients of a job.
+A client in a pod gets its job at its start. A member gets jobs from another organisation's server, through
+`Service.take_job`; each passes the site's policy, and every message is audited.
 
-In a federation, the site's *agent* starts a member for one job, with a *mandate*: the record of what the site has
-approved. A *party* is a participant in secure aggregation, and its *handshake* the exchange of masks with the others.
+In a federation, the site's agent starts a member for one job, with a mandate. A party's *handshake* is the exchange of
+masks with the others.
 """
 
 import asyncio

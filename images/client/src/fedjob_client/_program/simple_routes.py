@@ -1,7 +1,7 @@
 """The routes of a client for people: the page of the API, a training without a job, and predictions.
 
 ``service.loaded`` is the client's job, if it has one. Otherwise the `Lab` trains on synthetic data, and keeps that
-model. *Samples* are held-out examples, which a request may ask for in place of sending inputs.
+model. A request may ask for samples in place of sending inputs.
 """
 
 from typing import Any, Final

@@ -1,11 +1,11 @@
 """Check each step that the operator posts to a client process, and start a runner for it.
 
-A step is a *round*, whose result goes to the aggregator, or a *statistic* such as an evaluation, whose result goes back
-to the operator. Its *work* computes each client's answer. Its *delivery* sends the answers singly, as a partial sum,
-or masked. Posting a step again joins the runner that has it.
+A round's result goes to the aggregator, and a statistic's goes back to the operator. A step's work computes each
+client's answer. Its delivery sends the answers singly, as a partial sum, or masked. Posting a step again joins the
+runner that has it.
 
-A step's *base* is the model that it starts from. In a secure sum, this process is a *party*. It masks its input once
-it has the *roster*, the list of all parties. Later it *reveals* the seed of its self mask, so that the sum can be read.
+In a secure sum, this process is a party. It masks its input once it has the roster. Later it reveals the seed of its
+self mask, so that the sum can be read.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """Hold a loaded job to the rules of a strict site that reach across jobs and data sets.
 
 The sums of two jobs whose rows differ by one patient show that patient. So a site with ``strict: true`` keeps a
-*history* of the sets of rows that jobs have used, and refuses a set that is nearly equal to an earlier one. The client
-calls `guard_rows` whenever it has created a job's trainer. A *trial* compares with the history, but adds nothing.
+history, and refuses a set of rows that is nearly equal to an earlier one. The client calls `guard_rows` whenever it has
+created a job's trainer. A *trial* compares with the history, but adds nothing.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,8 @@
 """The messages between a client and the processes of its script, and the connection that carries them.
 
 A process reads its `Launch` from the environment, and sends `Ready` when the script reaches its loop. It then answers
-each request with one message, which may be a `Failure`. Under ``torchrunProcesses`` there are several processes, the
-*ranks*; all get every request, and the results of rank 0 count. Messages hold no objects of PyTorch or of the script.
+each request with one message, which may be a `Failure`. Under ``torchrunProcesses`` there are several ranks; all get
+every request, and the results of rank 0 count. Messages hold no objects of PyTorch or of the script.
 """
 
 import base64

@@ -1,8 +1,8 @@
 """Start the processes of a script, exchange messages with them, and end them with all that they have started.
 
-There is one process, or one for each *rank* of ``torchrunProcesses``. Each leads a process group, which its data
-loaders' workers join. A *guard* process kills these groups if the client dies. A thread within the script could not do
-that while a library holds the interpreter's lock.
+There is one process, or one for each rank of ``torchrunProcesses``. Each leads a process group, which its data loaders'
+workers join. A *guard* process kills these groups if the client dies. A thread within the script could not do that
+while a library holds the interpreter's lock.
 """
 
 import os

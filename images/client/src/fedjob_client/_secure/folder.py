@@ -1,14 +1,13 @@
-"""The files that a party of secure aggregation (a client's process) needs across restarts.
+"""The files that a party of secure aggregation needs across restarts.
 
 - Its secret, from which the key that signs its statements follows.
-- Its *seals*. A seal is a digest of the parties and inputs of one sum. A party helps to unmask only one sum per purpose
-  and round: from A + B + C + D and A + B + C, the server could compute D. The file has a line for each, such as
-  ``Update 3 sha256:...``, which is on the disk before the party reveals anything.
+- Its seals. A party helps to unmask only one sum per purpose and round: from A + B + C + D and A + B + C, the server
+  could compute D. The file has a line for each, such as ``Update 3 sha256:...``, which is on the disk before the party
+  reveals anything.
 - Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
   by the integers. A large update is read from there, and no longer held in memory.
 
-A stored update is reused only if two digests still match. Its *context* covers the job, the round and their settings.
-Its *terms* cover the site's list of peers, its trainer and its data settings.
+A stored update is reused only if its context and its terms still match.
 """
 
 import errno

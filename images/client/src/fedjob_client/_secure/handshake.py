@@ -1,12 +1,11 @@
 """Answer the operator's requests in a secure sum, one at a time and off the event loop.
 
-This process is one *party* of the sum. It first signs a statement with a fresh key (`ready`). The operator sends back
-the *roster* of all statements, for which the party masks its input (`accept`). Once all masked inputs have arrived, the
-party gives out the seed that removes its self mask (`reveal`). `Party` enforces the rules of these steps; this module
-runs it in a thread, turns its refusals into answers, and describes the protection for the audit log.
+This process is one party of the sum. It first signs a statement with a fresh key (`ready`). The operator sends back the
+roster of all statements, for which the party masks its input (`accept`). Once all masked inputs have arrived, the party
+gives out the seed that removes its self mask (`reveal`). `Party` enforces the rules of these steps; this module runs it
+in a thread, turns its refusals into answers, and describes the protection for the audit log.
 
-The *self mask* is the one mask of a party that does not cancel in the sum. The *seal* is a digest of the roster's
-parties and inputs. A party stores it before it reveals, so that it never helps to unmask a second sum of that round.
+A party stores the seal before it reveals, so that it never helps to unmask a second sum of that round.
 """
 
 import asyncio

@@ -1,12 +1,12 @@
 """A party's input to one secure sum, and its masking.
 
-A *party* is a client's process, and its input is the total of its clients' answers, as integers. To mask it, the party
-adds and subtracts pseudorandom streams that cancel in the sum of all parties. An input has one of three forms:
+To mask its input, a party adds and subtracts pseudorandom streams that cancel in the sum of all parties. An input has
+one of three forms:
 
 - ``array``: a model's update as integers of 64 bits, perhaps followed by wide ones;
 - ``wide``: integers of 256 bits, for statistics and other exact sums;
-- ``metrics``: JSON with wide integers by name. Parties may have different names, so their order is known only from
-  the *roster*, the list of all parties' statements.
+- ``metrics``: JSON with wide integers by name. Parties may have different names, so their order is known only from the
+  roster.
 """
 
 import json

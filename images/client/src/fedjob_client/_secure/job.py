@@ -2,11 +2,10 @@
 
 `party_of` runs when a job is loaded: it finds the party's key and files, and refuses a job that could expose its site.
 Masks hide an update only while the server does not know the peers' updates, so the server must not give the peers
-another task. Each party therefore signs two digests. The *context* covers the job, round and settings. The *terms*
-cover trainer and data settings, at sites with a *rule*: ``require.secureAggregation``, which lists their peers' keys.
+another task. Each party therefore signs the context and the terms. The terms cover trainer and data settings at sites
+with a rule.
 
-A *member* is a client that a site runs. In a federation, its *mandate* records the analysis that the site has approved.
-A party's *seals* record the sums that it has helped to unmask.
+A party's seals record the sums that it has helped to unmask.
 """
 
 import os

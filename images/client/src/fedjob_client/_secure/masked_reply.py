@@ -1,11 +1,11 @@
 """Deliver the answers to a statistic, such as the survey or an evaluation, through a secure sum.
 
 Without secure aggregation, a process returns each client's answer when the operator polls. Here it adds the answers up
-to its *input*, and returns only a signed statement that it is ready. The input leaves later, masked, in the response to
-the operator's list of all parties (the *roster*).
+to its input, and returns only a signed statement that it is ready. The input leaves later, masked, in the response to
+the roster.
 
 A client's *contribution* has integers by name, its number of examples, and for a table its declared columns (the
-*schema*). The *terms* are a digest of the site's trainer and data settings, which the parties compare.
+*schema*).
 """
 
 import json

@@ -1,12 +1,11 @@
 """Deliver the updates of a round to the aggregator through a secure sum.
 
-The runner of the round passes each client's update to `MaskedUpload.add`; their total is the *input* of this process.
-`send` is then due twice. First it announces that the input is ready. After the operator has sent the *roster* of all
-ready parties, it uploads the input under the masks for that roster. If a party drops out, the next attempt masks the
-same input anew, so nothing is trained again.
+The runner of the round passes each client's update to `MaskedUpload.add`; their total is the input of this process.
+`send` is then due twice. First it announces that the input is ready. After the operator has sent the roster, it uploads
+the input under the masks for that roster. If a party drops out, the next attempt masks the same input anew, so nothing
+is trained again.
 
-An input is reused only if two digests match: the *context*, of job and round, and the *terms*, of the site's trainer
-and data settings. A client is *missing* while the input lacks its update.
+An input is reused only if its context and its terms match. A client is *missing* while the input lacks its update.
 """
 
 import asyncio

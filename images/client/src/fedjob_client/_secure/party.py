@@ -1,16 +1,15 @@
 """The steps of one party in a secure sum. No network; use it from one thread at a time.
 
-A *party* is a client's process. The server shall learn the sum of the parties' inputs, and nothing else. Each pair of
-parties agrees on a random mask, which one adds and the other subtracts. Each party also adds a *self mask*. With the
-inputs 3, 5 and 7, and modulo 100::
+The server shall learn the sum of the parties' inputs, and nothing else. Each pair of parties agrees on a random mask,
+which one adds and the other subtracts. Each party also adds a self mask. With the inputs 3, 5 and 7, and modulo 100::
 
     A sends 3 + 41 + 88      + 10 = 42        (pairs: AB 41, AC 88, BC 17; self masks: 10, 62, 35)
     B sends 5 - 41      + 17 + 62 = 43
     C sends 7      - 88 - 17 + 35 = 37        42 + 43 + 37 - (10 + 62 + 35) = 15
 
-1. `Party.ready` signs a fresh public key. The statements of all parties are the *roster*.
+1. `Party.ready` signs a fresh public key. The statements of all parties are the roster.
 2. `Party.accept` checks the roster, and derives the masks from its keys.
-3. `Party.reveal` stores the *seal*, a digest of the roster's parties and inputs, and releases the self mask.
+3. `Party.reveal` stores the seal, and releases the self mask.
 
 Two rules keep an input hidden. A key serves one roster, so no mask is used twice. And a party reveals under one seal
 per purpose and round, so two sums that can be read share no honest party.

@@ -1,11 +1,10 @@
 """A party's masks for the queries of one attempt. No network.
 
-*Queries* are questions that the aggregator puts to all sites within a round, each after the total of the one before.
-A *party* is a client's process. It joins with a signed fresh key, and the first query brings the *roster* of all keys.
+A party joins with a signed fresh key, and the first query brings the roster of all keys.
 
 No party may drop out, so masks between pairs are enough. Three rules keep an answer hidden. A key serves one roster. A
 mask follows from the number and the content of its query, and serves one answer. And before its first answer, a party
-stores a digest of the round's parties (the *seal*) and then refuses any others, so no second total can be read.
+stores a digest of the round's parties (the seal) and then refuses any others, so no second total can be read.
 """
 
 import hashlib

@@ -1,12 +1,11 @@
 """Decide whether a party of a secure sum may mask its input for a roster. Pure.
 
-The *roster* lists the signed statement (`Ready`) of each party, and comes from the server. An input is hidden only by
-those of honest peers, so a party checks the roster before it sends anything. `check_roster` applies to every party. It
-cannot tell whether the server has invented the peers. `check_rule` can: it applies at a site whose *rule*,
-``require.secureAggregation``, lists the keys of the other sites.
+The roster, with each party's `Ready`, comes from the server. An input is hidden only by those of honest peers, so a
+party checks the roster before it sends anything. `check_roster` applies to every party. It cannot tell whether the
+server has invented the peers. `check_rule` can: it applies at a site with a rule.
 
 Everywhere, ``own`` is this party's statement. A statement has the party's lasting public key as ``identity``, a fresh
-``key`` for this attempt, and two digests: the ``context`` of job and round, and the ``terms`` of trainer and data.
+``key`` for this attempt, and the digests ``context`` and ``terms``.
 """
 
 from collections.abc import Iterable, Sequence

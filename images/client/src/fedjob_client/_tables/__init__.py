@@ -1,10 +1,11 @@
 """A site's table in a job: how it is read, what may be told about it, and how its rows become examples.
 
-Before round 1, each site sends a summary of its columns. This exchange is the *survey*. The pooled summaries give the
-*preparation*: the means, scales and category levels by which all sites encode their rows alike. A *member* is a site
-with a policy of its own. Its *offer* holds the terms for one file, and its *limits* set the fewest patients that a
-figure may describe. An *own client* is started by the job's owner, who has its file anyway. A *key* is the normalised
-name of a column or of a value.
+In the survey, each site sends a summary of its columns. The pooled summaries give the preparation: the means, scales
+and category levels by which all sites encode their rows alike. A member's *limits* set the fewest patients that a
+figure may describe. An *own client* is started by the job's owner, who has its file anyway.
+
+A level is *rare* if it has too few patients for its count to leave the site. The *outcome* is the label after
+``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives the label away.
 
 Start with `trainer`, which joins these steps:
 

@@ -1,8 +1,8 @@
 """Look up, convert and cross the columns of a table that was read.
 
 A column of numbers holds floats, with NaN for a missing value. A category holds for each row a position among its
-levels, with -1 for a missing value. So a lookup table with one extra entry at its end also maps the missing values.
-A *key* is the normalised name of a column or level, and a *spelling* is a level as the file writes it.
+levels, with -1 for a missing value. So a lookup table with one extra entry at its end also maps the missing values. A
+*spelling* is a level as the file writes it.
 """
 
 from collections.abc import Collection, Iterable

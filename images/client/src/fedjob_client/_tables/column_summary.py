@@ -1,13 +1,12 @@
 """Compute the figures that the survey learns about one column, within a site's limit ``min_cell``.
 
-- Of a category: the name and the rows of each level that at least ``min_cell`` patients have. Of the other, *rare*
+- Of a category: the name and the rows of each level that at least ``min_cell`` patients have. Of the other, rare
   levels, only that there are some, and whether all are among the ``known_levels``, which other sites have named.
 - Of numbers: their count, their sum and the sum of their squares. If only a few patients differ from the usual value,
   the sums would give theirs away. So 98 zeros with a 3 and a 5 are summed as 100 zeros, and marked as *masked*.
 - Of identifiers, dates and free text: only name and kind.
 
-The *survey* compares the sites' columns before round 1. ``patients`` has the patient of each row, or is ``None`` if
-each row is another patient. A column *leaks* if it gives the label away.
+``patients`` has the patient of each row, or is ``None`` if each row is another patient.
 """
 
 from dataclasses import replace

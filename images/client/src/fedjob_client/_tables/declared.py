@@ -3,9 +3,6 @@
 The manifest then declares the columns and their categories, in ``privacy.columns``. From these, every site derives the
 same *blank*: a summary without figures. With secure aggregation, a site fills the blank as a vector of integers, of
 which the server sees only the total over all sites. With differential privacy, the figures come from the manifest.
-
-A *key* is the normalised name of a column or level. A level is *rare* if it has too few patients for its count to
-leave the site. The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no.
 """
 
 from collections import Counter

@@ -1,12 +1,11 @@
 """Present a site's images or texts as a table with a label and no inputs.
 
-In that form, the survey of classes, the site's limits and partitions work as for any table. `ExampleTrainer` builds
-one `ExampleTable` when a job is loaded. A *listing* has one row for each example of a folder or file, and reads an
-example on demand. A *group* is a set of examples that stay on one side of the split and at one client, such as those
-of one patient.
+In that form, the survey of classes, the site's limits and partitions work as for any table. `ExampleTrainer` builds one
+`ExampleTable` when a job is loaded. A listing has one row for each example of a folder or file, and reads an example on
+demand. A *group* is a set of examples that stay on one side of the split and at one client, such as those of one
+patient.
 
-A *member* is a client that a site runs, and its *offer* has its policy's terms for these data. A *partition*
-divides one data set among simulated clients. ``cache.once`` computes a result once for all clients of a process.
+``cache.once`` computes a result once for all clients of a process.
 """
 
 import logging

@@ -1,8 +1,8 @@
 """Stand in for the trainer of images or texts, until the classes of all sites are known.
 
 The client creates an `ExampleTrainer` for the data sets ``images`` and ``texts``. It treats them as a table with a
-label and no inputs. So it answers the survey before round 1, keeps the site's limits, and creates the real trainer
-once a model lists the classes in its *preparation*, the encoding of the data that all sites share.
+label and no inputs. So it answers the survey before round 1, keeps the site's limits, and creates the real trainer once
+a model lists the classes in its preparation.
 """
 
 from collections.abc import Callable

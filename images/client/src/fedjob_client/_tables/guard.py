@@ -4,14 +4,12 @@ The policy has already accepted the job's settings. `TableTrainer` calls the che
 
 1. `TableGuard.check_file`, first of all, if the policy has ``strict: true``.
 2. `TableGuard.check_on_joining`, at a member, before it has sent anything. This uses the site's own categories.
-3. `TableGuard.check_model`, whenever a model arrives with another *preparation*, its encoding of rows. The server
-   writes that and need not follow the survey, so the rules are applied again.
+3. `TableGuard.check_model`, whenever a model arrives with another preparation. The server writes that and need not
+   follow the survey, so the rules are applied again.
 
-A *small group* is a class or category with fewer patients than ``statistics.minCell``. A strict site also keeps a
-*history* of the rows of its jobs, since the difference between two similar jobs would show single patients.
+A strict site also keeps a history, since the difference between two similar jobs would show single patients.
 
-A *member* is a client that a site runs. Its *offer* has the policy's terms for the file; the clients that the job's
-owner starts have none. A *key* is a column's normalised name.
+Only a member has an offer.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

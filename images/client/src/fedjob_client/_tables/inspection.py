@@ -4,8 +4,8 @@ The survey adds these flags, called *signs*, to a site's summary, and the operat
 leaves with them. A finding about fewer patients than the site's limit goes only to its own log. A *coding* is the
 first and last code of a short scale, such as (1, 2) for a column that another site codes as (0, 1).
 
-A *key* is a column's normalised name. A *slope column* enters a regression as a number, with one coefficient. That is
-a mistake if its numbers are codes for categories.
+A *slope column* enters a regression as a number, with one coefficient. That is a mistake if its numbers are codes for
+categories.
 """
 
 import logging

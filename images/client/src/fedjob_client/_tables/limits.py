@@ -1,8 +1,7 @@
 """Refuse a job whose answers would show single rows of a table.
 
 `TableGuard` calls these functions when a site joins and when a model arrives. They gather the algorithm's own
-objections and the columns with a *small group*, a value that fewer than ``statistics.minCell`` patients have, into one
-refusal.
+objections and the columns with a small group into one refusal.
 """
 
 import logging

@@ -1,8 +1,8 @@
 """Predict for new rows with a model that was trained on tables.
 
-A model server's ``/predict`` and a site's own predictions call this. The rows arrive as a file or as JSON objects,
-with the column names and units of the sites' files. The checkpoint's *preparation* says how to encode them, and how to
-turn the model's outputs back into classes or values.
+A model server's ``/predict`` and a site's own predictions call this. The rows arrive as a file or as JSON objects, with
+the column names and units of the sites' files. The checkpoint's preparation says how to encode them, and how to turn
+the model's outputs back into classes or values.
 """
 
 from collections.abc import Mapping

@@ -1,13 +1,13 @@
 """Encode a table's rows as the examples of a trainer.
 
-The *preparation* in each checkpoint holds the pooled means, scales and levels, so all sites and later predictions
-encode alike. A number is standardised, and a missing one becomes the mean. A category gets an indicator for each level
-but the first, and a missing value becomes the most frequent level; a single indicator is standardised too.
+The preparation in each checkpoint holds the pooled means, scales and levels, so all sites and later predictions encode
+alike. A number is standardised, and a missing one becomes the mean. A category gets an indicator for each level but the
+first, and a missing value becomes the most frequent level; a single indicator is standardised too.
 
 With age (mean 60, scale 10) and stage (I, II, III), the row (70, III) has the inputs [1, 0, 1].
 
-The preparation has a *feature* for each column, named by a normalised *key*, and a *term* for each input. A *raw*
-preparation, as for trees, neither standardises nor fills in.
+The preparation has a *feature* for each column, named by its key, and a *term* for each input. A *raw* preparation, as
+for trees, neither standardises nor fills in.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
 """A site's training rows as an algorithm sees them, in ``site.table``.
 
 The client passes a `PreparedRows` to an algorithm's ``contribute`` and ``check_disclosure``. It shows only the columns
-of the model's *preparation*, the encoding that all sites share, so a category has the same codes everywhere.
-`fedjob_protocol.algorithms.Site` documents each attribute for the authors of algorithms.
+of the model's preparation, so a category has the same codes everywhere. `fedjob_protocol.algorithms.Site` documents
+each attribute for the authors of algorithms.
 
 A *code* is a value's position among the levels of its category, or -1 if missing. A *role* is the label, the time
 or the event. In a job without a model these are ordinary columns, which ``design.roles`` names.

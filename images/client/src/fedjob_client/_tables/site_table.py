@@ -3,9 +3,6 @@
 A client builds one `SiteTable` when it loads a job. The survey, the site's checks and the trainer all start from it.
 Its `Design` holds the settings in which all sites must agree, such as the label. A workload that reads a file in
 another way subclasses it.
-
-A *member* is a client that a site runs, and its *offer* has the terms of the site's policy for this file. A *key* is a
-column's normalised name. A *small group* is a value that too few patients have for its count to leave the site.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,9 +1,9 @@
-"""Find the columns by which a job could single out rows at a *member*, a client that a site runs.
+"""Find the columns by which a job could single out rows at a member.
 
-A column has a *small group* if fewer than ``statistics.minCell`` patients have one of its levels, differ from its
-usual number, or have any value in it. A member refuses a model with such a column, since sums or gradients would show
-these patients. The `Offer` says which settings the job has chosen, and which the site's policy.
-Columns are named by their *keys*, or normalised names.
+A column has a small group if fewer than ``statistics.minCell`` patients have one of its levels, differ from its usual
+number, or have any value in it. A member refuses a model with such a column, since sums or gradients would show these
+patients. The `Offer` says which settings the job has chosen, and which the site's policy. Columns are named by their
+keys.
 
 The result never depends on whether a value that the job names is among the rare ones: a refusal would confirm it.
 """

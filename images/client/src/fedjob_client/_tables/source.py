@@ -1,9 +1,8 @@
 """Open a client's table for one job, and derive summaries and examples from it.
 
 `TableTrainer` has one `TableSource`. The source reads the file on first use, and again if the model needs a column in
-another kind than the reader has guessed. It does not decide whether the site accepts the job: `TableGuard` does.
-A *preparation* is the encoding of rows that all sites share. It follows from the *survey*, the exchange of column
-summaries before round 1, and arrives with the model. A *member* is a client that a site runs under its own policy.
+another kind than the reader has guessed. It does not decide whether the site accepts the job: `TableGuard` does. The
+preparation arrives with the model.
 """
 
 from collections.abc import Iterable

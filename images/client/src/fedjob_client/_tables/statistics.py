@@ -1,12 +1,9 @@
-"""Summarise a site's training rows for the survey, the exchange before round 1.
+"""Summarise a site's training rows for the survey.
 
 The `SiteSummary` that `summarise` returns is all that the survey learns of a table: numbers of rows, counts and sums
-for each column, and flags for likely mistakes. A value that fewer than ``statistics.minCell`` patients have is *rare*,
-and the summary says only that there is one. The operator may ask again with another `Question`, which lists the values
-that other sites have named and the columns that the model leaves out.
-
-The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives
-the label away. A *key* is a normalised name, and a *member* is a client that a site runs.
+for each column, and flags for likely mistakes. Of a rare value, the summary says only that there is one. The operator
+may ask again with another `Question`, which lists the values that other sites have named and the columns that the model
+leaves out.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,15 +1,14 @@
 """Stand in for the trainer of a table, until a model says how rows become examples.
 
 The number of a model's inputs depends on the categories of all sites, so no trainer can be created when a job is
-loaded. The client creates a `TableTrainer` instead. It answers the *survey*, the exchange of column summaries before
-round 1. Each model then brings a *preparation*, the encoding of rows that follows from the survey, and `prepare`
-creates the real trainer for it. A `TableSource` does the reading, and a `TableGuard` applies the site's rules.
+loaded. The client creates a `TableTrainer` instead. It answers the survey. Each model then brings a preparation, and
+`prepare` creates the real trainer for it. A `TableSource` does the reading, and a `TableGuard` applies the site's
+rules.
 
-A *member* is a client that a site runs, and its *offer* has the terms of the site's policy for the file. A strict site
-keeps a *history* of the rows of its jobs, and refuses one that differs from an earlier one by only a few patients.
+A strict site refuses a job whose rows differ from those of an earlier one by only a few patients.
 
 In a project of three or more sites, a member reads no row while it loads the job, since a refusal would name it. The
-table stays closed until the sites have agreed on a *clearance*, and it announces 1 as its number of rows.
+table stays closed until the sites have agreed on a clearance, and it announces 1 as its number of rows.
 """
 
 import logging

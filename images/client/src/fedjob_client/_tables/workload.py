@@ -1,10 +1,7 @@
 """The part ``trainer`` of a workload: the questions that a client asks about a job's trainer and its data.
 
-A workload is a kind of job with a folder in the package of workloads. Its ``trainer.py`` has an object ``TRAINER``,
-of a subclass of `WorkloadTrainer`. The methods of the base class serve custom trainers and the engine's own models.
-
-The *survey* compares the sites' columns before round 1. It gives the *preparation*, the encoding of rows that all sites
-share. A *member* is a client that a site runs under its own policy.
+A workload's ``trainer.py`` has an object ``TRAINER``, of a subclass of `WorkloadTrainer`. The methods of the base class
+serve custom trainers and the engine's own models.
 """
 
 from collections.abc import Callable, Mapping, Sequence

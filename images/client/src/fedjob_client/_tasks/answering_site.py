@@ -1,9 +1,7 @@
 """A client as a statistic sees it.
 
-A statistic is an exchange between rounds, such as the survey of tables or an evaluation. The runner passes an
-`AnsweringSite` to it. Its methods are the statistic's only way to the client's data, and each keeps the site's limits.
-
-The *job* is the client's configuration with its loaded trainer. A *member* is a client that a site runs.
+The runner passes an `AnsweringSite` to each statistic. Its methods are the statistic's only way to the client's data,
+and each keeps the site's limits.
 """
 
 import logging

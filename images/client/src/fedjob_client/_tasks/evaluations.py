@@ -1,7 +1,7 @@
 """Evaluate a committed model on a client's held-out examples, within the limits of its site.
 
 The operator asks for this between rounds. The answer has the trainer's metrics, without those that the site's policy
-hides. For a built-in model it also has the *sums* behind them, such as the number of correct predictions. From the sums
+hides. For a built-in model it also has the sums behind them, such as the number of correct predictions. From the sums
 of all clients, the operator computes the metrics that the pooled data would give.
 """
 

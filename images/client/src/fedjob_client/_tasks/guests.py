@@ -1,4 +1,4 @@
-"""Check a *guest*: a client that this host trains for another host of its group."""
+"""Check a guest: a client that this host trains for another host of its group."""
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import announced_examples

@@ -1,6 +1,5 @@
 """Call the methods by which a trainer trains many clients at once, for ``training.vectorize``.
 
-A trainer's *group* runs one computation for several clients. A *lane* is one client's input to it, such as its batches.
 A round takes a lane from each client's trainer with `lane_of`, and then passes them all to `train_lanes`. Around each
 call, ``named`` turns errors of the GPU's driver into ours.
 """

@@ -7,11 +7,10 @@ The state of the task says what its next step is: to fetch the model, compute, d
 It is the same for rounds and statistics, and for one client or many: with many, computing and delivering alternate.
 `fedjob_client._tasks.runner` takes these steps. Pure: no I/O, clock or randomness; events carry the time.
 
-The *work* of a task is all that its result depends on: job, round, base model and settings. Its *destination* is an
-aggregator's process, with the operator's *term* (which rises when another operator takes over) and *attempt* at the
-round. After a failed attempt, the operator posts the same work with a new destination, and the client only uploads.
-A *statistic*, such as an evaluation, has no destination: its answers go into the response to the operator. A task's
-*origin* is where to fetch its model.
+The *work* of a task is all that its result depends on: job, round, base model and settings. Its destination is an
+aggregator's process, with the operator's term and attempt. After a failed attempt, the operator posts the same work
+with a new destination, and the client only uploads. A statistic has no destination: its answers go into the response to
+the operator. A task's *origin* is where to fetch its model.
 
 Invariants (``tests/unit/client/tasks/test_machine.py`` checks them on random histories):
 

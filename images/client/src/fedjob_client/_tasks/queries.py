@@ -1,12 +1,11 @@
 """Answer the queries of one attempt for all clients of a process, with one message for each query.
 
-Some algorithms begin a round with *queries*: questions whose answers are arrays of integers, each chosen after the
-total of the one before. The process (a *party*) joins with message 0, and the response to message n is query n + 1.
-Queries bypass the operator, since one takes less time than a write of the job's status. A restart of a party ends the
-attempt, so that an attempt has one set of keys and one reading of the rows.
+The process, a party, joins with message 0, and the response to message n is query n + 1. Queries bypass the operator,
+since one takes less time than a write of the job's status. A restart of a party ends the attempt, so that an attempt
+has one set of keys and one reading of the rows.
 
-A *respondent* computes the answers of one client. Under secure aggregation, the first query brings the *roster* of all
-parties' keys, from which the masks follow. A message's ``about`` describes it for the site's audit log.
+Under secure aggregation, the first query brings the roster of all parties' keys, from which the masks follow. A
+message's ``about`` describes it for the site's audit log.
 """
 
 import secrets

@@ -1,13 +1,11 @@
 """Run one task of the operator, such as a round's training, for all clients of a process.
 
-A `Runner` joins three parts. The state *machine* decides whether to fetch the model, wait for answers, send them, or
-report a failure. The *work* computes one client's answer. The *delivery* holds the answers, knows which are missing,
-and sends them. Two coroutines run side by side: one computes the missing answers, and one takes the machine's steps. If
-the operator posts the same work again with a new destination, only the second starts anew, so no training is lost.
+A `Runner` joins three parts. The state machine decides whether to fetch the model, wait for answers, send them, or
+report a failure. The work computes one client's answer. The delivery holds the answers, knows which are missing, and
+sends them. Two coroutines run side by side: one computes the missing answers, and one takes the machine's steps. If the
+operator posts the same work again with a new destination, only the second starts anew, so no training is lost.
 
-A *turn* is one call of a client's trainer, and a *host* is a process with many clients. A client is *settled* once the
-recipient has its answer or failure. An answer's *terms* are a digest of the site's settings, for secure sums. Some
-rounds begin with *queries* from the aggregator, which are answered before any update is computed.
+Some rounds begin with queries from the aggregator, which are answered before any update is computed.
 """
 
 import asyncio

@@ -4,9 +4,7 @@ A client calls `admit` at its start, `initial_for` in round 0, and `train_for` i
 ``Record``, fedjob's own loop clips each example's gradient, adds noise, and charges the budget. With the unit
 ``Client``, the trainer runs as usual and its update is clipped.
 
-The *base* is the model that a round starts from, and its *preparation* says how a table's rows are encoded. A *ledger*
-is a file with the privacy budget that has been spent. An update's *meaning* is a signature of the trainer's classes and
-frozen weights, in which all clients have to agree.
+An update's *meaning* is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
 """
 
 import logging

@@ -1,8 +1,8 @@
 """Refuse settings of the training that a trainer cannot follow, before round 1.
 
-Most of this concerns ``training.vectorize``, with which a *group* of clients trains in one computation. The surest
-check is to take one step in such a group. That happens at the client's start; for a table, whose trainer exists only
-after the survey of its columns, before the initial model is created. A *lane* is one client's input to a group.
+Most of this concerns ``training.vectorize``. The surest check is to take one step in a group. That happens at the
+client's start; for a table, whose trainer exists only after the survey of its columns, before the initial model is
+created.
 """
 
 import logging

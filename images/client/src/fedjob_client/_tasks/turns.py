@@ -1,7 +1,7 @@
 """Give the clients of a process their turns in one thread, and know whose turn it is if it hangs or is killed.
 
-A *turn* is one call of a client's trainer. During it, the pod's termination log names the client, so that the operator
-can blame the right one after a kill for lack of memory. That matters in a *host*, a process with many clients.
+During a turn, the pod's termination log names the client, so that the operator can blame the right one after a kill for
+lack of memory. That matters in a host.
 """
 
 import os

@@ -1,9 +1,8 @@
 """Run a round with ``training.vectorize``: the clients of a process train in groups.
 
-A *group* trains several clients in one computation, and a *lane* is one client's input to it. The runner calls
-`compute_group`. Each client has its *turn*, one call with its trainer, in which it leaves a lane instead of an update.
-Training the lanes gives a *stack*, with a row for each client. Each then gets an ordinary update, so nothing later
-depends on the groups. An answer's *terms* are a digest of the site's settings, for secure sums.
+The runner calls `compute_group`. Each client has its turn, in which it leaves a lane instead of an update. Training the
+lanes gives a *stack*, with a row for each client. Each then gets an ordinary update, so nothing later depends on the
+groups.
 """
 
 import logging

@@ -1,10 +1,8 @@
 """Compute one client's answer to a task of the operator.
 
 The runner of a task fetches the model and sends the answers; in between, it calls `Work.compute` for each client of the
-process, in the trainers' thread. `RoundWork` answers a *round*, whose result is committed: it trains, or creates the
-initial model. `StatisticWork` answers a *statistic*, a question between commits such as the survey or an evaluation.
-Some algorithms begin a round with *queries* from the aggregator, which a `Respondent` answers.
-A *job* here is one client's configuration with its loaded trainer, and a *member* is a client that a site runs.
+process, in the trainers' thread. `RoundWork` answers a round, whose result is committed: it trains, or creates the
+initial model. `StatisticWork` answers a statistic. A `Respondent` answers the aggregator's queries.
 """
 
 from abc import ABC, abstractmethod

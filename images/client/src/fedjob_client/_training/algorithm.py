@@ -1,7 +1,7 @@
 """Import the job's algorithm at a client's start.
 
-A missing or broken algorithm then fails the job before round 1. A *member*, which is a client at a site, tells its
-server only that much, and keeps the details in its own log.
+A missing or broken algorithm then fails the job before round 1. A member tells its server only that much, and keeps the
+details in its own log.
 """
 
 import logging

@@ -1,6 +1,6 @@
 """The files of the model that a client trains alone, with ``training.localBaseline``.
 
-They are in the folder ``alone`` of the client's state folder, beside the trainer's state and the *personal layers*
+They are in the folder ``alone`` of the client's state folder, beside the trainer's state and the personal layers
 (``model.exclude``) of that training. Round 3 leaves ``model-3.safetensors``, or ``model-3.problem`` if it has given no
 model. Round r starts from the last file before r, so a repeated round counts once.
 """

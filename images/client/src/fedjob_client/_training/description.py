@@ -1,8 +1,7 @@
 """Describe the initial model of any trainer: its statistics, and the tensors that may be undeclared variances.
 
-*Statistics* are tensors that are measured and not learned, such as the running variance of BatchNorm. The aggregator
-takes their plain mean, since a server's optimizer could make a variance negative. The client that creates the initial
-model sends this description with it.
+The aggregator takes the plain mean of statistics, since a server's optimizer could make a variance negative. The client
+that creates the initial model sends this description with it.
 """
 
 from collections import Counter

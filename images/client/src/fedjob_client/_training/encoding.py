@@ -4,8 +4,8 @@ An update is a safetensors file. It is held as a list of memory blocks, the head
 large model is not in memory twice. A process that adds updates up before sending them reads them back from there.
 
 Float64 tensors are exact sums, and come first in the file. All others are *weighted* by their client in the total. They
-are float32, or *narrow*: quantized to 16 or 8 bits. A model that came in 16 bits returns as *weights*, from which the
-*base* is subtracted when they are read (`fedjob_protocol._numerics.halves`).
+are float32, or narrow. A model that came in 16 bits returns as *weights*, from which the base is subtracted when they
+are read (`fedjob_protocol._numerics.halves`).
 """
 
 from bisect import bisect_right

@@ -1,7 +1,7 @@
 """Decode a model in the safetensors format, from a download or from a file.
 
-A *checkpoint* was written by a job, comes with its digest, and has only float32 and float64 tensors. A model that
-another program has saved, as a start for ``model.initFrom``, may have other types.
+A checkpoint was written by a job, comes with its digest, and has only float32 and float64 tensors. A model that another
+program has saved, as a start for ``model.initFrom``, may have other types.
 """
 
 from collections.abc import Mapping

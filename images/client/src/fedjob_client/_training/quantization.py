@@ -1,10 +1,9 @@
 """Round an update to ``training.updateType``, as a function of the update, its base and the training's seed.
 
-A *narrow* tensor is sent in 16 or 8 bits, with a scale for each block of values. Each client rounds its own update
-right after its training, so single uploads, a host's partial sums and masked sums all add the same numbers.
+A narrow tensor has a scale for each block of values. Each client rounds its own update right after its training, so
+single uploads, a host's partial sums and masked sums all add the same numbers.
 
-The *base* is the model that the round started from. *Statistics* are measured tensors, such as BatchNorm's variances.
-An algorithm may ask for several *channels*, or named parts of an answer, whose tensors are then ``CHANNEL/TENSOR``.
+An algorithm may ask for several channels, whose tensors are then ``CHANNEL/TENSOR``.
 """
 
 from collections.abc import Iterable

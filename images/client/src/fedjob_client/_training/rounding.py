@@ -2,8 +2,7 @@
 
 The aggregator rounds each change to a multiple of 2**-30, and adds it to a float32. So a step of 1e-10 vanishes, and so
 does one of 1e-5 on a value of 1000. A client checks its answer after each training, and its report then has a notice,
-from which the job warns. A *channel* is one named part of the answer that an algorithm asks for.
-A *step* is the change of one value, the *base* is the model before it, and a *grid* is the spacing of rounded numbers.
+from which the job warns. A *step* is the change of one value, and a *grid* is the spacing of rounded numbers.
 """
 
 from typing import Final

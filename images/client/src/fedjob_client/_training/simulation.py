@@ -3,9 +3,8 @@
 `fedjob_client.testing` and the checks before a job use this to run an algorithm on several trainers, without an
 operator, an aggregator or a network.
 
-The *base* is the model that a round starts from, and its *preparation* says how a table's rows are encoded. A round may
-begin with *queries* to all sites. Its *layout* then lists the parts of each site's answer, and how they are added up:
-as weighted means, as exact sums, or not at all, for strategies that compare single updates.
+A round may begin with queries to all sites. Its *layout* then lists the parts of each site's answer, and how they are
+added up: as weighted means, as exact sums, or not at all, for strategies that compare single updates.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

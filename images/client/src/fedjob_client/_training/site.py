@@ -5,8 +5,7 @@ rounds. `ClientSite` is that object, and refuses whatever the algorithm's traits
 whether its answer has counted, so the round's state names the round whose memory is valid. Otherwise a late answer
 would change the memory, and Scaffold would drift.
 
-The *base* is the model that the round starts from, and ``number`` is the round. *Queries* are questions that the
-aggregator may put to all sites before they contribute. A *channel* is one named part of an answer.
+``number`` is the round.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """An algorithm's cache at a client.
 
 An algorithm sees it as ``site.cache``, and keeps there what it can compute again from the rows, such as binned columns.
-It is emptied when the *preparation* changes: the rules by which rows become the model's inputs.
+It is emptied when the preparation changes.
 """
 
 from collections.abc import MutableMapping

@@ -1,7 +1,6 @@
 """Check the stacked updates of a group at once, and give each client the result that a single training would.
 
-With ``training.vectorize``, a *group* of clients trains in one computation. Each tensor of its result has the clients
-as its first axis, and a *lane* is one client's position on that axis.
+With ``training.vectorize``, each tensor of a group's result has the lanes as its first axis.
 """
 
 import logging

@@ -1,11 +1,8 @@
 """Call a trainer to create the initial model, to train or to evaluate, and check what it returns.
 
-`initial`, `train` and `evaluate` run in the trainers' thread, once for each task of a client. The *base* is the model
-that a round starts from. A client uploads the *delta*, its trained model less the base, because small numbers keep
-their precision in float32. The second half of this file checks the results of a user's methods.
-
-A model's *preparation* says how a table's rows are encoded. A *correction* is added to each gradient, as by Scaffold.
-A *notice* is a flag in a training's report, from which the job warns.
+`initial`, `train` and `evaluate` run in the trainers' thread, once for each task of a client. A client uploads the
+*delta*, its trained model less the base, because small numbers keep their precision in float32. The second half of this
+file checks the results of a user's methods.
 """
 
 import logging

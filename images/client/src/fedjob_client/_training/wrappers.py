@@ -4,7 +4,7 @@ The *inner* trainer is the one that the job names: a built-in one, or the user's
 
     TableTrainer -> Personal -> the inner trainer
 
-`TableTrainer` holds data, such as a table, that the sites compare in a *survey* before round 1. It creates the rest of
+`TableTrainer` holds data, such as a table, that the sites compare in a survey before round 1. It creates the rest of
 the chain only when it is *prepared*, that is, told how rows become examples. `Personal` keeps the layers of
 ``model.exclude`` at the client. Code that has a `Loaded` job uses its properties ``table``, ``examples`` and ``inner``
 instead of these functions.

@@ -1,9 +1,9 @@
 """``training.vectorize``: train the many small clients of one simulation process in a single computation.
 
-With small models, a loop over clients spends its time on Python's overhead. A *group* trains several clients at once,
-on arrays whose first axis is the client. A *lane* is one client's input to the group, and the *width* is the most lanes
-that train together. A client's result never depends on the other lanes, so the digest does not depend on how clients
-are packed into processes.
+With small models, a loop over clients spends its time on Python's overhead. A group trains on arrays whose first axis
+is the client. Its *width* is the most lanes that train together. A client's result never depends on the other lanes, so
+the digest does not depend on how clients are packed into processes. A *chunk* holds the padded batches of some
+consecutive steps.
 
 `choice` selects the group for a trainer: `dense` has that of the built-in models, `cuda` its GPU variants, and `torch`
 that of a `TorchTrainer`. This folder may import the trainers and all below them; no trainer imports it.

@@ -1,7 +1,7 @@
 """Choose the implementation of ``training.vectorize`` that fits a trainer's class.
 
-A *group* trains many clients of one process together. The built-in models have one implementation and `TorchTrainer`
-has another; other trainers have none. The task runner asks here, so the trainers need not know of groups.
+The built-in models have one implementation and `TorchTrainer` has another; other trainers have none. The task runner
+asks here, so the trainers need not know of groups.
 """
 
 import sys

@@ -1,7 +1,7 @@
 """The interface by which one process trains many simulated clients at once, for ``training.vectorize``.
 
-In each round the task runner creates a `Group` for the round's model. It then gives each client a *turn*, in which that
-client's identity, seed and stored state are active, and asks for its *lane*: all that its training needs. Finally it
+In each round the task runner creates a `Group` for the round's model. It then gives each client a turn, in which that
+client's identity, seed and stored state are active, and asks for its lane: all that its training needs. Finally it
 passes several lanes to `Group.train`, and gets one update for each.
 """
 

@@ -17,8 +17,11 @@ Both have ``trainer: fedjob_client.flower:App``, with these ``model.parameters``
   strategy gets the arrays of each reply.
 
 For maintainers: `_strategies` maps the app's strategy to one of ours, or refuses it, and `_client_app` is the trainer.
-*Legacy* means Flower's older API, with ``server_fn`` and ``NumPyClient``. This folder imports Flower and the trainer
-interface, and knows nothing of tasks. Start with `_takeover`.
+*Legacy* means Flower's older API, with ``server_fn`` and ``NumPyClient``. A *stage* is one start of a strategy. Its
+*journal* keeps the finished rounds, which a resumed app *replays*. The *grid* is the object through which an app sends
+messages to its clients, the *nodes*. A *layout* is the names, types and shapes of some arrays. A *rehearsal* runs the
+app's strategy on synthetic replies, in a throwaway process. This folder imports Flower and the trainer interface, and
+knows nothing of tasks. Start with `_takeover`.
 """
 
 from fedjob_client.flower._client_app import App

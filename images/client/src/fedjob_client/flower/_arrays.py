@@ -1,8 +1,8 @@
 """Convert between an app's arrays and the job's model, which is sorted by name and has only float32 and float64.
 
 A Flower app relies on the order of its arrays, and may have integers, complex numbers and infinite values. So the job's
-spec records the order, types are restored from a *layout* (arrays of which only names, types and shapes count), and
-infinite values are *masked* as zeros. Both the clients and the process of the `ServerApp` use this.
+spec records the order, types are restored from a layout, and infinite values are *masked* as zeros. Both the clients
+and the process of the `ServerApp` use this.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

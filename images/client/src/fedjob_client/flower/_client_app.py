@@ -4,8 +4,8 @@ Each training or evaluation becomes a Flower message, and the app's reply become
 modes. Under ``fedjob run DIR`` the `ServerApp` is running, the parameters have a ``stage``, and messages and replies
 are exchanged through files. With a manifest, this trainer builds the messages from the recorded settings.
 
-A *stage* is one start of a strategy, numbered from 1. Client ``i`` is Flower's node ``i + 1``. Round 0 stands for the
-request of the initial model. Infinite values of the initial model are *masked* as zeros in the job's model.
+Stages are numbered from 1. Client ``i`` is Flower's node ``i + 1``. Round 0 stands for the request of the initial
+model. Infinite values of the initial model are masked as zeros in the job's model.
 """
 
 import os

@@ -1,8 +1,8 @@
 """The files that a `ServerApp` and its clients share in the folder of a local run.
 
-They are separate processes under ``fedjob run DIR``, and exchange Flower's messages through these files. Each start of
-a strategy is a *stage* with a folder of its own. Its *journal* keeps finished rounds, so that a run can resume. This
-module only names the paths; ``number`` is a round, and ``kind`` is ``train`` or ``evaluate``.
+They are separate processes under ``fedjob run DIR``, and exchange Flower's messages through these files. Each stage has
+a folder of its own. Its journal lets a run resume. This module only names the paths; ``number`` is a round, and
+``kind`` is ``train`` or ``evaluate``.
 """
 
 from pathlib import Path

@@ -2,10 +2,10 @@
 
 Under ``fedjob run DIR`` the app's strategy still runs, but the job aggregates and commits each round. The hooks replace
 the strategy's result by the committed model. If the app has its *own* strategy, they first compare the two, and refuse
-the app if they differ by more than rounding. *Legacy* means Flower's older API.
+the app if they differ by more than rounding.
 
-A *stage* is one start of a strategy. After a resume, finished rounds are *replayed* from stored replies, which lack the
-updates. A stored reply is a string if its client has failed. A *layout* is the names, types and shapes of some arrays.
+After a resume, finished rounds are replayed from stored replies, which lack the updates. A stored reply is a string if
+its client has failed.
 
 The wrappers are on the classes, so that an app can still copy or pickle its strategy.
 """

@@ -1,8 +1,8 @@
 """Find the features of a Flower app that a manifest cannot express, since they need a running `ServerApp`.
 
 ``fedjob init --flower`` stops the app where it starts its strategy, and calls these checks with the arguments of that
-`Start`, and with the messages that it would send. Each yields phrases for the error, such as "settings per client". A
-*stage* is one start of a strategy, and the *grid* is the object through which the app sends messages, here `Nodes`.
+`Start`, and with the messages that it would send. Each yields phrases for the error, such as "settings per client".
+Here the grid is `Nodes`.
 """
 
 import ast

@@ -3,7 +3,6 @@
 This is the work of ``fedjob init --flower``. The app runs until it starts its strategy. That strategy is translated to
 one of fedjob's, and asked for the messages of each round, which give the clients' settings. *Limits* are the features
 that a manifest cannot express; they refuse the app, unless the user chooses to do without them.
-*Legacy* means Flower's older API, in which the app has a `Server`.
 """
 
 from collections.abc import Iterator, Sequence

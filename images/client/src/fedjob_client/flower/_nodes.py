@@ -1,8 +1,7 @@
 """The clients as a `ServerApp` sees them: its grid, and the samples that strategies draw from it.
 
-In Flower, a *node* is a client, and the *grid* is the object through which the server sends messages. `Nodes` stands in
-for it, and passes a strategy's messages on to a job. The number of clients is fixed, so an app that would wait for more
-is refused.
+`Nodes` stands in for Flower's grid, and passes a strategy's messages on to a job. The number of clients is fixed, so an
+app that would wait for more is refused.
 """
 
 import inspect

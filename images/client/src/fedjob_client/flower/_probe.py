@@ -1,8 +1,8 @@
 """Find out which strategy of fedjob, if any, makes the same models as a Flower app's custom strategy.
 
-A *rehearsal* runs the app's strategy on synthetic replies, in a throwaway process. `Probe` chooses several, with
-different metrics and with an outlier. If no candidate agrees, further rehearsals find the cause for the error: a model
-that changes with the seed, for example, means that the strategy adds noise.
+`Probe` chooses several rehearsals, with different metrics and with an outlier. If no candidate agrees, further
+rehearsals find the cause for the error: a model that changes with the seed, for example, means that the strategy adds
+noise.
 
 Agreement is evidence, not proof: a strategy may react to values that no rehearsal has.
 

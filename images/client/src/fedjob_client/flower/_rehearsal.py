@@ -1,10 +1,10 @@
 """Run the real loop of a Flower app's strategy or server against synthetic clients, and watch its models.
 
-One such run is a *rehearsal*. Its `Scenario` sets the model, the clients and their metrics. After each round, the app's
-model is compared with those of some *candidates* among fedjob's strategies, and the `Outcome` says which still agree.
-This changes the strategy, so it belongs in a forked process that is thrown away.
+A rehearsal's `Scenario` sets the model, the clients and their metrics. After each round, the app's model is compared
+with those of some *candidates* among fedjob's strategies, and the `Outcome` says which still agree. This changes the
+strategy, so it belongs in a forked process that is thrown away.
 
-*Legacy* means Flower's older API, with a `Server` and proxies in place of a grid and messages.
+The legacy API has a `Server` and proxies in place of a grid and messages.
 """
 
 import hashlib

@@ -1,8 +1,8 @@
 """Turn a Flower strategy's messages into the rounds of a job, and replay finished rounds after a resume.
 
-This runs in the process of the `ServerApp`, for one start of a strategy, a *stage*. `Rounds.deliver` writes the
-messages to files, asks ``fedjob run`` to have the clients answer them, and reads their replies and the committed model.
-A resumed app starts from its first line again, so finished rounds are kept in a *journal*, and answered from there.
+This runs in the process of the `ServerApp`, for one stage. `Rounds.deliver` writes the messages to files, asks
+``fedjob run`` to have the clients answer them, and reads their replies and the committed model. A resumed app starts
+from its first line again, so finished rounds are kept in a journal, and answered from there.
 """
 
 import math

@@ -3,8 +3,7 @@
 Its arguments are the descriptor of a connection, and overrides of the run config. It sends requests as JSON, and waits
 for the answer to each; `fedjob._flower` describes them.
 
-The Flower app runs unchanged from start to end. Each time that it starts a strategy, a *stage*, this process asks for a
-job that does the rounds.
+The Flower app runs unchanged from start to end. For each stage, this process asks for a job that does the rounds.
 """
 
 import json

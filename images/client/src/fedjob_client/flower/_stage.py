@@ -1,8 +1,8 @@
 """Run each start of a Flower strategy as one job, or return the result that an earlier run stored.
 
-An app may start several strategies in turn; each start is a *stage*. In the process of the `ServerApp`, `Stages.run`
-takes the place of ``Strategy.start``: it builds the job's spec, and runs the app's loop against that job. A stage's
-*journal* has its finished rounds, which a resumed app *replays*. Where no replay is needed, the result replaces it.
+An app may start several strategies in turn. In the process of the `ServerApp`, `Stages.run` takes the place of
+``Strategy.start``: it builds the job's spec, and runs the app's loop against that job. Where no replay is needed, the
+result replaces the journal.
 
 A `Translation` is fedjob's strategy that aggregates like the app's; ``is_own`` means that the app has a custom one.
 """

@@ -1,7 +1,7 @@
 """Keep a client's ``context.state``, so that a message that is repeated after a crash finds the same state.
 
 A Flower `ClientApp` may change that state in every training and evaluation. The state is therefore stored under the
-step that left it, and each message starts from the latest earlier step. A *stage* is one start of a strategy.
+step that left it, and each message starts from the latest earlier step.
 """
 
 from copy import deepcopy

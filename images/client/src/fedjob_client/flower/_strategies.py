@@ -4,7 +4,7 @@ A job aggregates by itself, so both ``fedjob run DIR`` and ``fedjob init --flowe
 are looked up in `NEAREST`. Subclasses, wrappers, custom servers and unknown strategies are *probed*: they run on
 synthetic replies, and their models are compared with those of some candidates.
 
-An app's *parts* are its strategy, its server if it uses Flower's older, *legacy* API, and all wrapped strategies.
+An app's *parts* are its strategy, its server if it uses the legacy API, and all wrapped strategies.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,8 +1,8 @@
 """Run a Flower `ServerApp`, and take over where it starts a strategy.
 
-`run_server` patches ``Strategy.start``, and its counterpart in Flower's older, *legacy* API. The caller gets the
-arguments of each such call as a `Start`, and a `Loop` that runs the original rounds. ``fedjob run DIR`` runs that loop
-against a job. `start` stops the app at that point instead, to read its strategy and initial model.
+`run_server` patches ``Strategy.start``, and its counterpart in the legacy API. The caller gets the arguments of each
+such call as a `Start`, and a `Loop` that runs the original rounds. ``fedjob run DIR`` runs that loop against a job.
+`start` stops the app at that point instead, to read its strategy and initial model.
 """
 
 import sys

@@ -1,6 +1,6 @@
 """A script's PyTorch module as the job's model, under the rules of `TorchTrainer`.
 
-Each tensor has a *fate*: shared with the job, local to the client, or constant. Unlike with `TorchTrainer`, a shared
+Each tensor has a `Fate`: shared with the job, local to the client, or constant. Unlike with `TorchTrainer`, a shared
 tensor with several names is in the job's model once; its further names are *aliases*.
 """
 

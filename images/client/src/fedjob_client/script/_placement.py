@@ -1,4 +1,4 @@
-"""Choose the device of a script's process, and connect the processes (*ranks*) of ``torchrunProcesses``."""
+"""Choose the device of a script's process, and connect the ranks of ``torchrunProcesses``."""
 
 import gc
 import os

@@ -1,7 +1,7 @@
 """Answer the client's requests from within the script's loop.
 
-Each ``next`` of the loop sends the finished training, and answers requests until the next training begins. A *step* is
-a training or an evaluation. Each starts from the kept states in its request, so an evaluation leaves no trace in them.
+Each ``next`` of the loop sends the finished training, and answers requests until the next training begins. Each step
+starts from the kept states in its request, so an evaluation leaves no trace in them.
 """
 
 import os

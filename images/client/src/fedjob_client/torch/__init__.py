@@ -18,6 +18,10 @@ For maintainers: this folder imports the trainer interface and the data sets, an
 `_loop` and `_stepper` are the default loop, and `_ranks` spreads it over several GPUs. `_tensor_roles` decides which
 tensors are shared, and `_proximal` corrects gradients for FedProx and Scaffold. `_internals` checks the private names
 of PyTorch that we use. Start with `_trainer`.
+
+A tensor's *fate* is its role. *Shared* tensors form the job's model, and are averaged. *Local* ones are trained, but
+stay at the client. *Constant* ones are created by each client, and stored nowhere. Here the *base* is the frozen,
+pretrained part of a module.
 """
 
 from fedjob_client.torch._determinism import reproducible

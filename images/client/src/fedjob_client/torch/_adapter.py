@@ -1,8 +1,8 @@
 """Make sure that PEFT can load the job's adapter onto a base that is created anew, and get the job's model.
 
-An *adapter*, such as LoRA, is the small trained part of a model; the *base* is the frozen rest, which the job does not
-store. If ``make_model`` adds random frozen weights to a pretrained base, they are in neither, and the saved result
-would predict differently. The check finds them by creating the module again with another seed.
+An adapter, such as LoRA, is the small trained part of a model; the job does not store the base. If ``make_model`` adds
+random frozen weights to a pretrained base, they are in neither, and the saved result would predict differently. The
+check finds them by creating the module again with another seed.
 """
 
 import json

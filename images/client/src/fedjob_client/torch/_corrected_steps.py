@@ -1,8 +1,8 @@
 """Apply `TrainConfig.correction` to the steps of ``torch.optim.SGD``, and measure their size.
 
-An algorithm such as Scaffold sends a *correction*: an array to add to each parameter's gradient in every step. It needs
-the *step size* back: the distance that a constant gradient of 1 would have moved the parameter, which for plain SGD is
-the sum of the learning rates. A global optimizer hook calls this class, so it also works in a user's own loop.
+An algorithm that sends a correction needs the *step size* back: the distance that a constant gradient of 1 would have
+moved the parameter, which for plain SGD is the sum of the learning rates. A global optimizer hook calls this class, so
+it also works in a user's own loop.
 """
 
 from collections import defaultdict

@@ -1,10 +1,10 @@
 """Sketch the frozen base of a module, so that clients can compare theirs across devices and types.
 
-When only a part of a model is trained, each client loads the frozen rest, the *base*, by itself. Averaging makes no
-sense if the bases differ, but a checksum would also differ between float32 and bfloat16. A *sketch* is a short vector
-of sums of the weights with random signs: nearly equal weights give nearly equal sketches.
+When only a part of a model is trained, each client loads the base by itself. Averaging makes no sense if the bases
+differ, but a checksum would also differ between float32 and bfloat16. A *sketch* is a short vector of sums of the
+weights with random signs: nearly equal weights give nearly equal sketches.
 
-An `Entry` gives the role, or `Fate`, of one tensor: ``CONSTANT`` if it is frozen, ``LOCAL`` if it stays at its client.
+An `Entry` gives the `Fate` of one tensor: ``CONSTANT`` if it is frozen, ``LOCAL`` if it stays at its client.
 """
 
 from collections.abc import Iterator, Sequence

@@ -5,7 +5,6 @@ arXiv:1812.06127, equation 2.
 
 A training runs inside `each_step`, which registers global hooks with ``torch.optim``. So FedProx, Scaffold and
 cancellation also work in a user's own loop, without any change to it.
-A *correction* is an array that an algorithm such as Scaffold adds to a parameter's gradient.
 """
 
 import logging

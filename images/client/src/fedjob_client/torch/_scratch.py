@@ -1,8 +1,8 @@
 """Let a training change buffers that nothing depends on, such as notes and counters.
 
-A restarted client, a *host* (a process with many clients) and the evaluator all begin with the buffers of
-``make_model``. That is harmless only if no training or prediction reads the values that an earlier training has left.
-Comparing results would miss a counter that takes effect at a threshold, so the values are followed.
+A restarted client, a host and the evaluator all begin with the buffers of ``make_model``. That is harmless only if no
+training or prediction reads the values that an earlier training has left. Comparing results would miss a counter that
+takes effect at a threshold, so the values are followed.
 
 `TorchTrainer` calls `ScratchBuffers.admit` after each training, with the changed tensors that the job's model does not
 keep. At the first change of a buffer, a throwaway *twin* of the trainer repeats the training and an evaluation under

@@ -2,8 +2,8 @@
 
 The job's model has only a module's shared tensors, as floats. `describe` records what is needed to make a state dict of
 it again: the original types, the constant tensors, and PEFT's configuration. `converted` goes the other way. Both take
-an `Entry` for each tensor, with its ``key`` in the module and its ``name`` in the job. Its *fate* is shared (averaged),
-local (kept at the client), constant (created by each client) or unread (BatchNorm's counter).
+an `Entry` for each tensor, with its ``key`` in the module and its ``name`` in the job. Its fate is shared, local,
+constant or unread (BatchNorm's counter).
 """
 
 import json

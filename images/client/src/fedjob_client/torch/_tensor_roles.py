@@ -1,8 +1,6 @@
 """Decide for each tensor of a module whether it is shared, local or constant, and hold a training to that.
 
-A tensor's role is called its `Fate`. *Shared* tensors form the job's model, and are averaged. *Local* ones are trained,
-but stay at the client. *Constant* ones are created by each client, and stored nowhere. A change to a constant would be
-lost, so `TorchTrainer` compares their fingerprints before and after each training.
+A change to a constant would be lost, so `TorchTrainer` compares their fingerprints before and after each training.
 """
 
 import sys

@@ -1,10 +1,8 @@
 """`TorchTrainer`, the base class with which users train a PyTorch module in a job.
 
 A subclass creates the module, and may override the methods under "For subclasses". The client calls those under "For
-the client": in each round, `train` loads the job's model, runs `fit`, and returns the difference. A tensor's *fate*
-says whether it is shared with the job, local to the client, or constant.
-A *scratch buffer* is a constant that a training changes, which is allowed only if nothing reads it. A *rank* is the
-process of one GPU, if the client trains on several.
+the client": in each round, `train` loads the job's model, runs `fit`, and returns the difference. A *scratch buffer* is
+a constant that a training changes, which is allowed only if nothing reads it.
 
 Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules use
 them.

@@ -1,7 +1,6 @@
 """The operator's client of the Kubernetes API server, with login, retries and limited concurrency.
 
-Objects are plain JSON *documents*. A *flow* is all requests with the same verb, kind and namespace. A *ticket* holds a
-login's current credentials.
+A *flow* is all requests with the same verb, kind and namespace. A *ticket* holds a login's current credentials.
 """
 
 import asyncio

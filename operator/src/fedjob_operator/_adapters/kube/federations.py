@@ -1,7 +1,7 @@
 """Reconcile each Federation resource of a cluster in an asyncio task of its own, while this operator is the leader.
 
-A Federation has a *hub*, the pod that its sites connect to. A `HubKeeper` does one pass over it, and says when the next
-is due. `JobKey` serves as the identity of a Federation here.
+A Federation has one pod, its hub. A `HubKeeper` does one pass over it, and says when the next is due. `JobKey` serves
+as the identity of a Federation here.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """One pass over a Federation: observe its hub, write the status, and take the next step.
 
-The hub is the pod that the federation's sites connect to. A step creates or deletes that pod, or updates its list of
-sites, its *members*. The operator runs one `HubKeeper` for each Federation. The pure function `next_step` chooses the
-step; this module does the I/O. A *revision* identifies an object's wanted content, and so shows when it is outdated.
+A step creates or deletes the hub's pod, or updates its list of sites, its *members*. The operator runs one `HubKeeper`
+for each Federation. The pure function `next_step` chooses the step; this module does the I/O. A *revision* identifies
+an object's wanted content, and so shows when it is outdated.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """Leader election by a Lease: its holder drives the jobs.
 
 Two operators that both believe they hold it would only slow each other down. Resource versions keep them from
-overwriting a status, and aggregators ignore the one with the lower *term*, a number that rises with each takeover.
+overwriting a status, and aggregators ignore the one with the lower term.
 
 The Kubernetes client's election is not used: it neither releases the Lease nor has a timeout for requests.
 """

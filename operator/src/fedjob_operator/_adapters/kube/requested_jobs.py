@@ -1,4 +1,4 @@
-"""Create a FederatedJob for each *request*, an analysis that a researcher has asked a Federation's hub for.
+"""Create a FederatedJob for each analysis that a researcher has asked a Federation's hub for.
 
 The hub lists a request until it ends. A job's name follows from its request, so the API server refuses a second one,
 whichever operator is killed when. Once a job has announced itself, the hub lets no other serve its request.

@@ -1,7 +1,6 @@
-"""End a job of a *project* at the first refusal, and word its failure for the researcher who waits for it.
+"""End a job of a project at the first refusal, and word its failure for the researcher who waits for it.
 
-The sites have approved a project once, so no person looks at its jobs, and waiting would change nothing. The *hub* is
-the federation's server, and a *member* is the client that a site starts for the job.
+The sites have approved a project once, so no person looks at its jobs, and waiting would change nothing.
 """
 
 import re

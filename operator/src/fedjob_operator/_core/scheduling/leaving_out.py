@@ -3,8 +3,8 @@
 Only ``roundPolicy.onSilence: LeaveOut`` leaves a client out, and only once the status names it as silent. The plan of
 pods then shows it as not ready, and rounds, evaluations and the survey treat it like a member that has departed.
 
-The verdicts are made anew in each pass, so a client takes part again as soon as its entry is gone. A *party* is a pod
-or a member in a secure sum, and the *seal* fixes the parties of that sum for good.
+The verdicts are made anew in each pass, so a client takes part again as soon as its entry is gone. The seal fixes the
+parties of a secure sum for good.
 """
 
 from collections.abc import Collection, Iterator, Sequence

@@ -1,6 +1,6 @@
 """Notice frozen clients by their silence, and name them in ``status.clients.silent``.
 
-A client sends a *pulse* to the aggregator from a process of its own, also while its trainer holds the interpreter. A
+A client sends a pulse to the aggregator from a process of its own, also while its trainer holds the interpreter. A
 member finds the aggregator itself, and a pod is *directed* to it by a call. The aggregator reports whose pulse has
 stopped. Such a client is silent if it does not answer either: a pod is directed once more, and a member must be lost.
 

@@ -1,4 +1,4 @@
-"""Look up where the participants of a round train. A *guest* does so at another worker of its group than its own."""
+"""Look up where the participants of a round train."""
 
 from collections.abc import Iterable
 

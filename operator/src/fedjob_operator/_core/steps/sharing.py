@@ -1,8 +1,7 @@
 """Let the workers of a stateless group share a round's participants evenly.
 
-A worker, or host, is a pod with several clients. A participant that trains at another worker than its own is a *guest*
-there. The guests are a part of the intent: they are dealt once, when the round opens, and stored in the status. So each
-pass, a restarted operator and a repeated attempt all send the same tasks.
+The guests are a part of the intent: they are dealt once, when the round opens, and stored in the status. So each pass,
+a restarted operator and a repeated attempt all send the same tasks.
 
 The deal changes in one way only: if a worker goes away, its guests return to their own workers. So its loss costs no
 other client's update. If both workers then deliver a client, the aggregator counts the first.

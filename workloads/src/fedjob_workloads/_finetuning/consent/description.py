@@ -1,7 +1,7 @@
-"""Describe a job that fine-tunes a pretrained model, its *base*, to the people at a site.
+"""Describe a job that fine-tunes a pretrained model to the people at a site.
 
 The consent screen, ``fedjob-client check``, the audit log and the manual take their words from here. `OUTPUTS` lists
-what such a job sends besides the messages of any training. *Masked* means hidden in a sum by secure aggregation.
+what such a job sends besides the messages of any training.
 """
 
 from collections.abc import Iterator

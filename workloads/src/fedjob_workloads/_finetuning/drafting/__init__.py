@@ -1,7 +1,6 @@
 """The manifest that ``fedjob init --base`` writes. Only the part ``draft`` calls this folder.
 
-The *base* is the pretrained model, and the *examples* are the sites' images or texts. `pinning` fixes the version of
-the base, and derives the settings that follow from it. `files` adds the examples on this machine, and `catalogue` those
-that a federation's sites offer. Start with `files`. This folder imports the command line's library, the protocol and
-this workload, but not PyTorch.
+The *examples* are the sites' images or texts. `pinning` fixes the version of the base, and derives the settings that
+follow from it. `files` adds the examples on this machine, and `catalogue` those that a federation's sites offer. Start
+with `files`. This folder imports the command line's library, the protocol and this workload, but not PyTorch.
 """

@@ -1,9 +1,7 @@
-"""Draft a job that fine-tunes a pretrained model, the *base*, on the images or texts of a federation's sites.
+"""Draft a job that fine-tunes a base on the images or texts of a federation's sites.
 
 This serves ``fedjob init --federation --base`` and `Federation.job`. No example can be read, so model and classes
-follow from the sites' *offers*, the descriptions of their data that together form the federation's *catalogue*. An
-offer also lists the bases that its site allows, which is checked before any download. To *pin* a base is to write its
-revision and digest into the manifest. *Notes* explain each choice to the user.
+follow from the sites' offers. An offer also lists the bases that its site allows, which is checked before any download.
 """
 
 from collections.abc import Mapping

@@ -1,9 +1,8 @@
-"""Draft a job that fine-tunes a pretrained model, the *base*, on images or texts that this machine can read.
+"""Draft a job that fine-tunes a base on images or texts that this machine can read.
 
-This serves ``fedjob init --images`` and ``--texts``, `Job.from_images` and `Job.from_texts`. A *rehearsal* reads the
+This serves ``fedjob init --images`` and ``--texts``, `Job.from_images` and `Job.from_texts`. A rehearsal reads the
 examples as the job would. If it finds a column that marks held-out examples or identifies patients, the manifest gets
-that setting and is rehearsed again. Its *survey* has each site's summary, and the mismatches between them. To *pin* the
-base is to write its revision and digest into the manifest. *Notes* explain each choice to the user.
+that setting and is rehearsed again.
 """
 
 from copy import deepcopy

@@ -1,8 +1,6 @@
 """Choose the model of a drafted fine-tuning job, pin its base, and size the aggregator for it.
 
-The *base* is the pretrained model. To *pin* it is to write its revision and the digest of its files into the manifest,
-so that all sites load the same weights. A child process does that, since it needs the client's libraries and may have
-to download the base.
+A child process pins the base, since that needs the client's libraries and may need a download.
 """
 
 import json

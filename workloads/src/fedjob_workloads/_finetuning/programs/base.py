@@ -1,7 +1,6 @@
 """The child process in which ``fedjob init --base`` pins a pretrained model, and chooses training settings for it.
 
-To *pin* the base is to find its revision and the digest of its files, which may need a download. The arguments are the
-name of our model, the base, and optionally ``lora``. The result is printed as JSON.
+The arguments are the name of our model, the base, and optionally ``lora``. The result is printed as JSON.
 """
 
 import json

@@ -1,8 +1,8 @@
-"""Find a *base*, a pretrained model, in a folder or on the Hugging Face Hub, and identify it by its files.
+"""Find a base in a folder or on the Hugging Face Hub, and identify it by its files.
 
-To *pin* a base is to download it, check that it needs no code or pickles, and compute one digest of its files. Drafting
-a job calls `pin` and writes the digest into the manifest. Each client calls `verified` at its start, so that all of
-them train the same base. This module must not import PyTorch.
+To pin a base is to download it, check that it needs no code or pickles, and compute one digest of its files. Drafting a
+job calls `pin` and writes the digest into the manifest. Each client calls `verified` at its start, so that all of them
+train the same base. This module must not import PyTorch.
 """
 
 import hashlib

@@ -1,10 +1,10 @@
-"""Apply the chat template of a pretrained language model (the *base*), and find out how it frames an answer.
+"""Apply the chat template of a pretrained language model, and find out how it frames an answer.
 
 A template is a Jinja program that turns messages into one text, such as ``<user>Hi<end><assistant>Hello<end>``.
 Fine-tuning learns only the assistant's answers, but a template does not declare where they are. So `turn_format`
 renders sample chats, and reads the frame off them. Here the *header* is ``<end><assistant>``, the *ending* is
-``<end>``, and the *stop* is the token of ``<end>``. The trainer needs these whenever it turns a chat into tokens.
-A *turn* is one message, and *markup* means the special tokens, such as ``<user>``.
+``<end>``, and the stop is the token of ``<end>``. The trainer needs these whenever it turns a chat into tokens.
+*Markup* means the special tokens, such as ``<user>``.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -2,9 +2,9 @@
 
 Fine-tuning learns only these answers, so the trainer locates them when it turns a chat into tokens. The *history* is
 the chat without its last answer, and the *prompt* is its text, up to where that answer begins. The *header* and the
-*ending* are the texts that the template writes before and after an answer. A *thought* is reasoning in ``<think>``.
-A *turn* is the position of an answer among the messages, and a *stop* is a token that ends a generation. With
-``is_open``, `rendered` ends its text with the header of the next answer.
+*ending* are the texts that the template writes before and after an answer. A *thought* is reasoning in ``<think>``. An
+answer's turn is its position among the messages. With ``is_open``, `rendered` ends its text with the header of the next
+answer.
 
 A message is located by a numbered *marker* in a copy of the chat: the question ``Hi`` becomes ``Hifedjobmarker1x``, and
 answer 1 begins one header after it. Rendering the chat up to each turn instead would take quadratic time.

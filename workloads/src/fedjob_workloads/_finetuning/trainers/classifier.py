@@ -1,4 +1,4 @@
-"""Fine-tune a pretrained model (the *base*) to tell the job's classes apart.
+"""Fine-tune a pretrained model to tell the job's classes apart.
 
 The trainers for images and for texts inherit from `Classifier`. It replaces the *head*, the last layers of the base,
 with a new one that has an output for each class. It also computes metrics and predicted probabilities.

@@ -1,7 +1,7 @@
 """Choose the rounds, batch size, learning rate and strategy that ``fedjob init`` writes for a fine-tuning job.
 
-They depend on the architecture of the *base*, the pretrained model, whose files are *pinned* (downloaded and digested)
-at that point. They are only a draft: a running job reads its settings from the manifest.
+They depend on the architecture of the base, whose files are pinned at that point. They are only a draft: a running job
+reads its settings from the manifest.
 """
 
 from typing import Any, Final

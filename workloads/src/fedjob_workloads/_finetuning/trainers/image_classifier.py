@@ -1,7 +1,7 @@
-"""The trainer of the model ``image-classifier``, which fine-tunes a pretrained vision model (the *base*).
+"""The trainer of the model ``image-classifier``, which fine-tunes a pretrained vision model.
 
-Its parent classes load the weights, train and evaluate. This one adds the *processor*, which scales, crops and
-normalises images as the base expects, or to the job's ``imageSize``. Bases of timm are loaded through transformers'
+Its parent classes load the weights, train and evaluate. This one adds the processor, which scales, crops and normalises
+images as the base expects, or to the job's ``imageSize``. Bases of timm are loaded through transformers'
 ``TimmWrapper``, and keep the settings of their processor within their configuration.
 """
 

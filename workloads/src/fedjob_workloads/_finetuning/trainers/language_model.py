@@ -1,11 +1,11 @@
-"""The trainer of the model ``language-model``, which teaches a pretrained decoder (the *base*) to continue texts.
+"""The trainer of the model ``language-model``, which teaches a pretrained decoder to continue texts.
 
 An example is a text, a prompt with its answer, or a chat. The *learned* tokens, which count in the loss, are all those
 of a text, and otherwise only those of the answers. For the prompt ``[5, 6]`` and the answer ``[7, 2]``, a batch has the
 ``input_ids`` ``[5, 6, 7, 2]`` and the ``labels`` ``[-100, -100, 7, 2]``. The output at each position is compared with
-the label at the next. A prediction ends at a *stop*, such as the token for the end of a text.
+the label at the next. A prediction ends at a stop, such as the token for the end of a text.
 
-The methods ``_fedjob_*`` serve the *local baseline*, a comparison with the model that a site trains alone.
+The methods ``_fedjob_*`` serve the local baseline, a comparison with the model that a site trains alone.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,7 @@
 """Check that the optional libraries for fine-tuning are installed, which come with the extra ``pretrained``.
 
-A client calls these functions before it downloads or loads a pretrained model (the *base*). The user then reads what
-to install, and not an ``ImportError`` from deep inside transformers.
+A client calls these functions before it downloads or loads a base. The user then reads what to install, and not an
+``ImportError`` from deep inside transformers.
 """
 
 from importlib import import_module

@@ -1,9 +1,8 @@
 """The parent class of all fine-tuning trainers: it loads a pretrained model, trains it, and saves the result.
 
-The *base* is the pretrained model, whose files have been checked before. Its *processor*, a tokenizer or an image
-processor, turns examples into tensors. A subclass says which class of transformers loads the base, and how examples
-become a batch. The client runs these trainers like a user's `TorchTrainer`. ``context.once`` computes a value once for
-all clients in a process.
+The files of the base have been checked before. A subclass says which class of transformers loads the base, and how
+examples become a batch. The client runs these trainers like a user's `TorchTrainer`. ``context.once`` computes a value
+once for all clients in a process.
 """
 
 import copy

@@ -1,8 +1,8 @@
 """Find the settings with which a pretrained model would make its library run code, or read further files.
 
-A job names its model (the *base*), so a site must not trust it. The base is *pinned*: a digest covers a fixed list of
-its files, and nothing else may be loaded. `problems` is called for each of its JSON files of settings before the
-weights are downloaded. For example, ``auto_map`` in ``config.json`` names Python code in the model's repository.
+The job chooses the base, so a site must not trust it. The base is pinned: a digest covers a fixed list of its files,
+and nothing else may be loaded. `problems` is called for each of its JSON files of settings before the weights are
+downloaded. For example, ``auto_map`` in ``config.json`` names Python code in the model's repository.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The trainer of the model ``text-classifier``, which fine-tunes a pretrained text model (the *base*) to classify.
+"""The trainer of the model ``text-classifier``, which fine-tunes a pretrained text model to classify.
 
 One parent class loads the tokenizer, as ``self.processor``, and limits the length of texts. The other adds a layer for
 the job's classes, and the metrics. This one pads and truncates batches, and applies ``frozenEmbeddings``, with which

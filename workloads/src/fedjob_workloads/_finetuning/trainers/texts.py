@@ -1,8 +1,8 @@
 """The part that both trainers for texts share: the tokenizer, and the limit on the tokens of an example.
 
-The limit is the job's ``maxLength``, or that of the pretrained model (the *base*), and longer examples are truncated.
-An example is *usable* if something is left to learn, which fails if its prompt alone fills the limit. Before a client
-first trains or evaluates, it measures its examples, leaves out the others, and reports the share that it truncates.
+The limit is the job's ``maxLength``, or that of the base, and longer examples are truncated. An example is *usable* if
+something is left to learn, which fails if its prompt alone fills the limit. Before a client first trains or evaluates,
+it measures its examples, leaves out the others, and reports the share that it truncates.
 """
 
 import logging

@@ -2,8 +2,7 @@
 
 The trainer calls `tokens_of` for each example of a batch, and `prompt_ids` for each prediction. Both must write a
 prompt alike, or the model would be asked in a form that it has not learned. A plain text is learned whole; of prompts
-and chats, only the answers are. Each answer ends with a *stop*, a token at which a prediction ends. The *base* is the
-pretrained model, whose tokenizer may have a template for chats.
+and chats, only the answers are. Each answer ends with a stop. The base's tokenizer may have a template for chats.
 """
 
 from contextlib import suppress

@@ -1,11 +1,7 @@
-"""Everything that a study sends from a site, besides the *survey*: the summary of columns in every job on tables.
+"""Everything that a study sends from a site, besides the survey.
 
 Each output has its row in the manual, and consists of some kinds of sums, which `sent` words for one study. The consent
 screen, ``fedjob-client check`` and the audit log print those lines. A kind that no output has is never sent.
-
-A *study* is an analysis with a model formula. Its *subset* is a condition on rows, and ``by`` is the column whose
-groups it compares, such as the treatment. *Consents* are the permissions in the site's policy, and *masks* are those of
-secure aggregation.
 """
 
 from typing import Final

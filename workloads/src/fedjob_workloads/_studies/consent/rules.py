@@ -1,8 +1,7 @@
-"""The *consents*, the permissions in a site's policy, that a study needs as far as they follow from its formula.
+"""The consents that a study needs as far as they follow from its formula.
 
-A site applies these rules together with its checks on rows, since a site without rows for the study reveals nothing.
-To foresee a refusal, the coordinator applies them to the site's *offer*, the rules that it publishes to its federation.
-In a formula, ``.site`` stands for the site of a row.
+A site applies these rules together with its checks on rows, since a site without rows for the study reveals nothing. To
+foresee a refusal, the coordinator applies them to the site's offer.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,6 +1,6 @@
 """Describe a study to a site's people: on the consent screen, on the steward's page, and in the audit log.
 
-A study's *plan* has its main model and further ones. Each is described in full, with the settings that it inherits.
+Each model of a plan is described in full, with the settings that it inherits.
 """
 
 from collections.abc import Iterable, Iterator

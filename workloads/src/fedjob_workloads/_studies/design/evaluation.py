@@ -5,8 +5,7 @@ follows R's rules: ``NA > 1`` is missing, but ``NA & FALSE`` is false. A column 
 which are read as 1 and 0. Comparisons that would silently match no row, such as a word with numeric codes, are refused.
 
 `Values` are floats of some kind; a category's are positions among its levels. Columns and levels are found by their
-*keys*, their normalised spellings. ``node.columns`` has the columns that an expression reads, and is empty for a
-literal.
+keys. ``node.columns`` has the columns that an expression reads, and is empty for a literal.
 """
 
 from collections.abc import Callable, Mapping

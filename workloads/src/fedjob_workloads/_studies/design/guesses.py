@@ -1,9 +1,9 @@
 """Check the model and the event that a study has *guessed* from the values of its outcome.
 
 Numbers other than 0 and 1 give a linear model, so ``visits ~ arm + offset(log(years))`` would subtract logarithms from
-counts. In a *plan*, a further model with another outcome inherits neither ``model`` nor ``positive``, and guesses too.
+counts. In a plan, a further model with another outcome inherits neither ``model`` nor ``positive``, and guesses too.
 
-The *selection* has one model's formula and parameters, and the *codes* are the kinds of numbers that its outcome has.
+The *codes* are the kinds of numbers that a model's outcome has.
 """
 
 from collections.abc import Collection, Iterator

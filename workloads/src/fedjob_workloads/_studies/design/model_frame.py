@@ -1,12 +1,9 @@
-"""A site's *model frame*, as R calls it: the values of a study's variables in the rows that are analysed.
+"""A site's model frame, as R calls it: the values of a study's variables in the rows that are analysed.
 
 A site builds it once from its table, and computes every sum of the study from it. Rows narrow in two steps: of 100
-*offered* rows, 80 may be *eligible* by the subset ``age >= 18``, and the 75 of these without a missing value are
-*analysed*. The *survey*, the summary of columns that a site sends before round 1, covers only the analysed rows too.
-The difference between its sums and the model's would otherwise reveal the incomplete ones.
-
-The *selection* lists the expressions that the study computes. Columns and variables are found by their *keys*, their
-normalised spellings.
+offered rows, 80 may be eligible by the subset ``age >= 18``, and the 75 of these without a missing value are analysed.
+The survey covers only the analysed rows too. The difference between its sums and the model's would otherwise reveal the
+incomplete ones.
 """
 
 from collections.abc import Callable, Hashable, Mapping

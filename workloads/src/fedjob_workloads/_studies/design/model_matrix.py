@@ -8,8 +8,8 @@ With the arms a and b, the formula ``~ arm * age`` has four columns::
 
 A `Column` is a product, and a `Factor` is one of its operands. A *contrast* is a level that is compared with the first,
 the reference. A `Design` lists the columns, and is the same at the aggregator and all sites. A site computes their
-values from its *frame*, its analysed rows, in blocks and anew in each round. Its memory then follows the size of its
-file, and not the number of categories. In a formula, ``ns()`` is a natural spline, and ``.site`` is the site of a row.
+values from its frame in blocks and anew in each round. Its memory then follows the size of its file, and not the number
+of categories. In a formula, ``ns()`` is a natural spline.
 """
 
 import math

@@ -1,8 +1,7 @@
 """The values of a column or of a formula's expression at one site, always as one array of floats.
 
-The column ``["b", missing, "a"]`` is a category with the *levels* ``("a", "b")`` and the data ``[1, NaN, 0]``. Levels
-are *keys*: normalised spellings, in which yes and no are ``"1"`` and ``"0"``. Methods take the expression's ``node``
-only to quote it in an error.
+The column ``["b", missing, "a"]`` is a category with the levels ``("a", "b")`` and the data ``[1, NaN, 0]``. Levels are
+keys, in which yes and no are ``"1"`` and ``"0"``. Methods take the expression's ``node`` only to quote it in an error.
 """
 
 from collections.abc import Sequence

@@ -1,10 +1,8 @@
 """Draft a study for a federation, for ``fedjob init --federation --formula`` and `Federation.job`.
 
-No file can be read. The draft relies on the *catalogue* of *offers*, in which each site lists its columns with their
-common values. A *comparison* holds the manifest against them, and is made anew when the manifest's columns change.
-Notes tell the user which model and event the study will choose, where the catalogue shows that.
-
-The study's *selection* has the columns that it uses, each by its *key*: the name without differences of spelling.
+No file can be read. The draft relies on the catalogue, in which each site lists its columns with their common values. A
+comparison holds the manifest against them, and is made anew when the manifest's columns change. Notes tell the user
+which model and event the study will choose, where the catalogue shows that.
 """
 
 from collections.abc import Iterator

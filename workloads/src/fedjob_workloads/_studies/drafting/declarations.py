@@ -1,9 +1,8 @@
 """Find the columns that a federation's study has to declare in ``privacy.columns``.
 
-Under secure aggregation no site tells its columns, so the manifest lists them, and for each *factor* (a categorical
-column) also its values. Drafts and the check of a manifest take both from ``columns``, which the sites have published
-to the federation. A column's *key* is its name without differences of spelling, and ``selection.surveyed`` has the keys
-of those that the study's variables read.
+Under secure aggregation no site tells its columns, so the manifest lists them, and for each factor also its values.
+Drafts and the check of a manifest take both from ``columns``, which the sites have published to the federation.
+``selection.surveyed`` has the keys of the columns that the study's variables read.
 """
 
 import json

@@ -2,7 +2,7 @@
 
 A *contrast* c of the coefficients b has the estimate c'b and the variance c'Vc. In ``y ~ arm * sex``, the effect in men
 has a 1 for ``arm`` and for ``arm:sex``. By the *delta method*, a smooth function of b has that variance with its
-gradient for c. All vectors here refer to the standardised columns of the *design*.
+gradient for c. All vectors here refer to the standardised columns of the design.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""Test whether the effect of a treatment depends on a *modifier*, on the scale of the model.
+"""Test whether the effect of a treatment depends on a modifier, on the scale of the model.
 
 With ``arm * sex``, that is the regression's own test of ``arm:sex``. With ``arm * sex * stage``, all terms with both
 ``arm`` and ``sex`` are tested together. In ``sex + arm:sex``, the coefficients are the effects themselves and not their

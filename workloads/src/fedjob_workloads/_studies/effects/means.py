@@ -4,8 +4,8 @@ If two patients have the risks 0.1 and 0.3 untreated, and 0.2 and 0.5 treated, t
 (Hernán and Robins, "Causal Inference: What If", 2020, chapter 13). The sites also sum the gradients of the predictions.
 These give errors by the delta method with the covariates fixed, as R's marginaleffects does.
 
-Each sum is taken for several *groups*: all rows, and then each subgroup. The *shift* of an arm is the mean change of
-the model's p columns from the reference arm. Its product with the coefficients is the effect on the model's scale.
+Each sum is taken for several groups: all rows, and then each subgroup. The *shift* of an arm is the mean change of the
+model's p columns from the reference arm. Its product with the coefficients is the effect on the model's scale.
 
 With ``strata(.site)``, each site predicts with its `own_intercept`, and adds that intercept's share of the covariance.
 """

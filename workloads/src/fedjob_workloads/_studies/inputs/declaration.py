@@ -1,4 +1,4 @@
-"""Declare the figures of a site's *outline*, its description of a study's subset, dates and computed terms."""
+"""Declare the figures of a site's outline."""
 
 from collections.abc import Iterator
 from typing import Final

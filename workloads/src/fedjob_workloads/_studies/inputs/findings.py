@@ -1,9 +1,8 @@
 """Word the warnings about sites that differ in a study's subset, dates or computed terms.
 
-Each of these is an *input*, and a *flag* such as ``2/far`` says that a site stands out in the input at position 2.
-Flags follow from a site's *outline*, its rounded quartiles and hashes of common values. A *coding*, such as (1, 2), is
-the first and last code of a column. The operator adds the warnings to those that compare the sites' columns before
-round 1. Reports print them, so they quote only the study, and no data.
+A flag such as ``2/far`` says that a site stands out in the input at position 2. Flags follow from a site's outline. The
+operator adds the warnings to those that compare the sites' columns before round 1. Reports print them, so they quote
+only the study, and no data.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,11 +1,8 @@
 """Decide whether a site differs from the others in a study's subset, dates or computed terms.
 
-A site's *outline* has rounded quartiles and hashes of common values for each such *input*. A *flag* names one finding
-about the input at a position, as in ``2/far``. Without secure aggregation, the operator calls `sites_by_flag` with all
-outlines. With it, each site calls `flags_against_totals`. The *usual* figures are those that a site is compared with.
-
-The *subset* is a condition that *keeps* some of the rows that a site *offers*. A *coding*, such as (1, 2), is the first
-and last code of a column.
+A flag names one finding about the input at a position, as in ``2/far``. Without secure aggregation, the operator calls
+`sites_by_flag` with all outlines. With it, each site calls `flags_against_totals`. The *usual* figures are those that a
+site is compared with.
 
 A server may invent the totals. So a flag depends only on the outline, and no totals make a function here fail.
 """

@@ -1,9 +1,9 @@
 """Decide whether an outcome is missing more often in one arm or at one site, and whether a site lacks a cause.
 
-A *gap* is a missing outcome. A *cause* is the event, the competing event, or neither. Each site sends rounded counts of
-its patients and gaps in each arm, which are compared in total. For the comparison of sites it sends only *flags*, such
-as "the competing event is surely in more than 10 % of my patients". Another site's "I have none, although 10 % would
-show" then makes a finding. So one exchange is enough, also under secure aggregation.
+A *cause* is the event, the competing event, or neither. Each site sends rounded counts of its patients and gaps in each
+arm, which are compared in total. For the comparison of sites it sends only *flags*, such as "the competing event is
+surely in more than 10 % of my patients". Another site's "I have none, although 10 % would show" then makes a finding.
+So one exchange is enough, also under secure aggregation.
 
 An entry's name begins with the position of its outcome in the question, as in ``0/competing/lacks/0.1``.
 """

@@ -1,8 +1,8 @@
 """The exchange that compares a study's outcomes, and the rows that lack them, between arms and between sites.
 
-The *survey* of the sites' columns sees only complete rows, and round 1 counts the missing values of all arms together.
-So neither shows an arm that has lost its outcomes, or a site that records no deaths. This exchange follows the survey,
-and changes no result. `outcome_rules` names its entries. Reports print its warnings, so they state no count.
+The survey sees only complete rows, and round 1 counts the missing values of all arms together. So neither shows an arm
+that has lost its outcomes, or a site that records no deaths. This exchange follows the survey, and changes no result.
+`outcome_rules` names its entries. Reports print its warnings, so they state no count.
 """
 
 from collections import Counter

@@ -1,9 +1,8 @@
 """The two exchanges that compare a study's subset, dates and computed terms between the sites.
 
-The operator runs them after the *survey*, which compares the sites' columns before round 1. Each site describes these
-*inputs* in an *outline*, of rounded quartiles and flags. Without secure aggregation, `InputSurvey` collects the
-outlines and compares them. With it, answers are *masked* and the operator sees only their totals. So in
-`InputComparison` each site compares itself with these, and adds its flags to a second sum.
+The operator runs them after the survey. Without secure aggregation, `InputSurvey` collects the outlines and compares
+them. With it, answers are masked and the operator sees only their totals. So in `InputComparison` each site compares
+itself with these, and adds its flags to a second sum.
 
 In each exchange, `ask` names the values to send, `contribute` computes them at a site, and `update` reads the totals.
 They are apart from the survey, so that they change neither its sums nor the encoding of rows that follows from them.

@@ -1,11 +1,10 @@
 """Turn a site's outline into a vector of integers, and read the total of all sites' vectors.
 
-An *outline* describes a study's subset, dates and computed terms at one site. Under secure aggregation, only sums of
-outlines are known. Quartiles cannot be added, so each site weights its own by its patients: medians of 70 for 100
-patients and 80 for 300 give the pooled figure 77.5. A common value adds 1 to a counter that its hash selects.
+Under secure aggregation, only sums of outlines are known. Quartiles cannot be added, so each site weights its own by
+its patients: medians of 70 for 100 patients and 80 for 300 give the pooled figure 77.5. A common value adds 1 to a
+counter that its hash selects.
 
-The subset *keeps* some of the rows that a site *offers*. An *input* is one column or expression of the outline, and its
-*named values* are those that the subset tests, such as F in ``sex == "F"``.
+An input's *named values* are those that the subset tests, such as F in ``sex == "F"``.
 """
 
 from collections import Counter

@@ -5,12 +5,10 @@ with n rows has the weight n / (1 + n r). With r = 0.1, the means of 10 and of 1
 they weigh 10 and 1,000. It remains to minimise a function of r, the profiled *criterion* of Bates et al., Journal of
 Statistical Software 67, 2015. With sites of unequal size it can have several minima.
 
-So after ordinary least squares, one round scans all ratios, one interpolates around the best, and one fits the model.
-A *point* is log(1 + N r) for N rows in all. On this scale the criterion is smooth for any data, also at r = 0. For k
-independent columns, a site sends weighted products of the shape ``(points, k + 1, k + 1)``, with the residual last.
-
-In each round, `ask` names the sums, a site computes them from its *frame* (its analysed rows) in `contribute`, and
-`update` turns their totals into the next *memory*. That is the state between rounds, and is empty in the first.
+So after ordinary least squares, one round scans all ratios, one interpolates around the best, and one fits the model. A
+*point* is log(1 + N r) for N rows in all. On this scale the criterion is smooth for any data, also at r = 0. For k
+independent columns, a site sends weighted products of the shape ``(points, k + 1, k + 1)``, with the residual last. The
+memory is empty in the first round.
 """
 
 import math

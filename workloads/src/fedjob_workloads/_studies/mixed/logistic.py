@@ -1,8 +1,8 @@
 """Fit a logistic model with a random intercept for each site, by maximum likelihood.
 
-The p parameters are the coefficients, and last the standard *deviation* of the intercepts. With a deviation of 0.5,
-about two thirds of the sites have odds within a factor of 1.65 of the typical site's. The likelihood is *marginal*:
-each site integrates its unknown intercept out, and sends the loss with its score and information.
+The p parameters are the coefficients, and last the standard deviation of the intercepts. With a deviation of 0.5, about
+two thirds of the sites have odds within a factor of 1.65 of the typical site's. The likelihood is *marginal*: each site
+integrates its unknown intercept out, and sends the loss with its score and information.
 
 It is not concave in the deviation, and can have a second maximum at 0. So the fit has three stages:
 
@@ -10,9 +10,8 @@ It is not concave in the deviation, and can have a second maximum at 0. So the f
 2. In one round, try up to 12 *candidates*, of the shape ``(candidates, p)``: these coefficients with rising deviations.
 3. Take Newton's steps from the best. The likelihood is even in the deviation, so 0 is an ordinary point for them.
 
-A site computes its sums from its *frame*, its analysed rows. The *memory* is the state between rounds. In it, ``at``
-has the current parameters, ``gain`` the last step's squared length in standard errors, ``directions`` a basis of the
-estimable parameters, and ``causes`` the parameters from which each collinear one follows.
+In the memory, ``at`` has the current parameters, ``gain`` the last step's squared length in standard errors,
+``directions`` a basis of the estimable parameters, and ``causes`` the parameters from which each collinear one follows.
 """
 
 import math

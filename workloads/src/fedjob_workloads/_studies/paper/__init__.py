@@ -1,7 +1,8 @@
 """Turn the stored result of a study into the tables, figures and sentences of a paper.
 
 The `StudyResult` has true counts. Those above 0 and below ``min_count`` are *small*, and are hidden here, together with
-every figure from which a reader could work one out. An *arm* is a group of rows with one value of the column ``by``.
+every figure from which a reader could work one out. A term consists of *parts*, each a variable with perhaps a level:
+one for a main effect, several for an interaction.
 
 `by_arm`, `by_site`, `flow`, `curves` and `estimates` build the content; `names`, `wording`, `caveats`, `methods` and
 `recoding` give the words; `webpage`, `figures` and `spreadsheet` format it. `assembly` builds the

@@ -1,11 +1,10 @@
 """Replace the stored result of a study, which has true counts, by the parts of a paper that hide the small ones.
 
-The order matters, because one part could reveal what another hides. Table 1 by arm comes first; an *arm* is a group
-of rows with one value of the column ``by``. The flow of rows, the table by site and the curves follow from what it
-shows, the estimates from both tables, and the sentences from all of them.
+The order matters, because one part could reveal what another hides. Table 1 by arm comes first. The flow of rows, the
+table by site and the curves follow from what it shows, the estimates from both tables, and the sentences from all of
+them.
 
-A *small* count is above 0 and below ``min_count``. A *crude* estimate is from one variable alone. A column's *key* is
-its normalised name. ``baseline`` is Table 1 by arm, and ``table1`` is Table 1 by site.
+``baseline`` is Table 1 by arm, and ``table1`` is Table 1 by site.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,9 +1,7 @@
 """Write the footnotes below a study's table of estimates, which keep a reader from misreading them.
 
-A term consists of *parts*, each a variable with perhaps a level: one for a main effect, several for an interaction.
-
-A *crude* estimate is from one term alone, and an *adjusted* one from the whole formula. A level is compared with its
-variable's *reference* level. ``words`` has the study's formula and result, and the phrases for them.
+A level is compared with its variable's reference level. ``words`` has the study's formula and result, and the phrases
+for them.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,8 +1,7 @@
 """Copy a study's estimates into its report, with names, intervals and p values.
 
-An *adjusted* estimate is from the whole formula, and is always shown. A *crude* one is from its variable alone, so it
-restates the table of that variable against the outcome, and is hidden if that table has a count below ``min_count``.
-A term consists of *parts*: one for a main effect, several for an interaction.
+An adjusted estimate is always shown. A crude one restates the table of its variable against the outcome, and is hidden
+if that table has a count below ``min_count``.
 """
 
 import math

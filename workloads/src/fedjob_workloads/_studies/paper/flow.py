@@ -1,7 +1,6 @@
 """Count the rows at each stage of a study for its report, without the counts below ``min_count``.
 
-The files *offer* rows, those in the subset are *eligible*, and the complete ones among these are *analysed*. The
-analysed rows are always shown. So if few rows leave at some stage, the counts of the earlier stages are hidden too.
+The analysed rows are always shown. So if few rows leave at some stage, the counts of the earlier stages are hidden too.
 """
 
 from fedjob_operator._report.document import RowFlow

@@ -1,8 +1,8 @@
 """Spell the sites, variables and values of a study's result for its report, as the files and the manifest do.
 
-The stored result has only *keys*, which ignore case and spacing, and the numbers of clients. The spellings are in the
-survey, each site's summary of its file. A *label* is a variable as the formula writes it, such as ``factor(arm)``. A
-`Part` is one variable of a coefficient, with the level and reference that it compares.
+The stored result has only keys and the numbers of clients. The spellings are in the survey. A *label* is a variable as
+the formula writes it, such as ``factor(arm)``. A `Part` is one variable of a coefficient, with the level and reference
+that it compares.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Join the reports of a study's models into one.
 
-A *plan* has a main model, and perhaps further ones with names. Each gets a report of its own from `assembly`. The main
-model's report then takes the others in, with an overview, their warnings, and Methods for all.
+Each model gets a report of its own from `assembly`. The main model's report then takes the others in, with an overview,
+their warnings, and Methods for all.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

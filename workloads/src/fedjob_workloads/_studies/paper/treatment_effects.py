@@ -4,7 +4,7 @@ A standardised risk is close to an arm's share of events, and its error tells th
 means 2 events in 100 rows. The difference and the ratio together give both risks, so all three are hidden as one.
 Effects on the model's scale follow from the coefficients, which a report always shows.
 
-A `Comparison` has the figures of all arms in all rows, in one *subgroup*, or at one time.
+A `Comparison` has the figures of all arms in all rows, in one subgroup, or at one time.
 """
 
 import math

@@ -1,7 +1,6 @@
 """Give a study's report its web page: ``templates/study.html``, which lists the sections, and the values they use.
 
-`fedjob report` renders the page. The table of estimates shows each term's *crude* estimate, from that term alone,
-beside the one from the whole formula.
+`fedjob report` renders the page. The table of estimates shows each term's crude estimate beside the adjusted one.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Join what the models of a plan have found about their outcomes, so that no subgroup decides alone.
 
 With the status 1 for alive and 2 for dead, a subgroup without deaths has only the code 1. The main model has seen both,
-so the event stays 2. A model's *view* has the totals of its census, which all models of a plan take in the same round.
+so the event stays 2. A model's view has the totals of its census, which all models of a plan take in the same round.
 """
 
 from collections.abc import Iterator, Mapping

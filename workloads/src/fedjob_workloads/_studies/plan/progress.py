@@ -4,7 +4,7 @@ Arrays and sums carry the name of their task: ``score`` of the task ``model`` is
 ``2:model.score`` in the second further one. The state's notes say which models have ended, and why any has failed.
 
 A study with one model fails with it. In a plan, a failed model keeps its reason, and the others go on; the main one
-still finishes Table 1. An error at a *site* always ends the job: if that site sent zeros instead, the total would be
+still finishes Table 1. An error at a site always ends the job: if that site sent zeros instead, the total would be
 wrong, and its difference from an earlier one could show the site's own sums.
 """
 

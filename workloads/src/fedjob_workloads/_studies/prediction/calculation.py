@@ -1,7 +1,7 @@
 """Apply a stored `Equation` to the columns of new rows, as R's ``predict`` does with ``type = "response"``.
 
 A row with a missing value, or with a level that the model has not seen, gets no prediction but a *reason*. The answer
-is a table by columns, with notes. Inputs and levels are found by their *keys*, their normalised spellings.
+is a table by columns, with notes. Inputs and levels are found by their keys.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,9 +1,9 @@
 """A model under validation, and a site's rows as that model scores them.
 
-A Cox model is judged at a *horizon*: a row has had the event by then, has been followed that long, or was censored
-earlier. Rows of the first two kinds also stand for the third, so their *weight* is one over the probability of being
-uncensored (Graf et al., Statistics in Medicine 18, 1999). Each site estimates that from its own rows, and so sends no
-time. If one of four patients is censored before any event, the other three weigh 4/3 each.
+At the horizon, a row has had the event, has been followed that long, or was censored earlier. Rows of the first two
+kinds also stand for the third, so their *weight* is one over the probability of being uncensored (Graf et al.,
+Statistics in Medicine 18, 1999). Each site estimates that from its own rows, and so sends no time. If one of four
+patients is censored before any event, the other three weigh 4/3 each.
 """
 
 import math

@@ -2,8 +2,8 @@
 
 The *standardised difference* is the treated mean less the untreated one, divided by a standard deviation. That is
 unweighted both before and after, so the difference shrinks only if the means draw closer. It is the root of the arms'
-mean variance, or for the *estimand* ATT that of the treated. The ages 65 and 60, each with a deviation of 10, give 0.5.
-A share p has the variance p (1 - p). All arrays have the untreated arm first.
+mean variance, or for the estimand ATT that of the treated. The ages 65 and 60, each with a deviation of 10, give 0.5. A
+share p has the variance p (1 - p). All arrays have the untreated arm first.
 """
 
 import math

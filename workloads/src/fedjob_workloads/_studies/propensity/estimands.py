@@ -1,6 +1,6 @@
-"""Turn each row's *propensity* e, its probability of being treated, into a weight.
+"""Turn each row's propensity e into a weight.
 
-The *estimand* names the patients whom both arms represent after weighting (Li, Morgan and Zaslavsky, JASA 113, 2018)::
+The estimands are those of Li, Morgan and Zaslavsky (JASA 113, 2018)::
 
     estimand  patients                        treated  untreated    with e = 0.2
     ATE       all                             1 / e    1 / (1 - e)  5 and 1.25

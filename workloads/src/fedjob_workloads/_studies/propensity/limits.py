@@ -7,7 +7,7 @@ needs the size ``min_cell``, with all rows of a patient as one weight. Two furth
 - The unweighted sums can be subtracted, which leaves the weights w - 1. These must pass too.
 - Robust errors sum squares of weights, of which no patient may have more than `MAX_SHARE_OF_SQUARES`.
 
-The *frame* has the site's analysed rows, and its ``consent`` the permissions of its policy.
+The frame's ``consent`` has the permissions of the site's policy.
 """
 
 from typing import Any, Final

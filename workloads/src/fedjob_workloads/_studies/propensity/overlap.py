@@ -1,4 +1,4 @@
-"""Count each arm's rows in tenths of the *propensity*, the probability of treatment, to show how the arms overlap.
+"""Count each arm's rows in tenths of the propensity to show how the arms overlap.
 
 No small count leaves a site. It moves one into the next interval towards the arm's median, until each interval has no
 patient or enough. With a ``min_cell`` of 5, the counts 2, 30, 9, 4, 1 become 0, 32, 9, 5, 0. The histograms of two

@@ -2,7 +2,7 @@
 
 The weights of ``treated ~ severity + sex`` balance severity over all rows. If it decides the treatment only in men,
 they leave it unbalanced in men, and unbalance it in women. So ``died ~ treated * sex`` gives two confounded effects,
-unless the treatment's model has ``severity * sex``. A *modifier* is a variable that interacts with the treatment.
+unless the treatment's model has ``severity * sex``.
 """
 
 from collections.abc import Iterator

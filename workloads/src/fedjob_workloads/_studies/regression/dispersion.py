@@ -4,7 +4,7 @@ The deviance misses that if most counts are 0. So the sites also add up Pearson'
 (Journal of the Royal Statistical Society B 58, 1996): a row with the mean m and the residual r adds (r² - r) / m. That
 is 1 on average, like r² / m, but a single event in a very short follow-up does not blow it up.
 
-The sum takes no round of its own. The fit's *memory* keeps it only if it is the sole sign of overdispersion, so the
+The sum takes no round of its own. The fit's memory keeps it only if it is the sole sign of overdispersion, so the
 checkpoints of any other study have the digests that they have without the test.
 """
 

@@ -1,18 +1,16 @@
 """Maximise a likelihood by Newton's method, with one step for each round of sums, and estimate the errors.
 
-For p parameters, the sites add up the *loss* (half the deviance), the *score* (the gradient of the log-likelihood, of
-the shape ``(p,)``) and the *information* (minus its second derivatives, ``(p, p)``). Each site computes its part from
-its *frame*, its analysed rows. A step divides the score by the information. At the end, the inverse of the information
-is the covariance.
+For p parameters, the sites add up the loss (half the deviance), the score of the shape ``(p,)``, and the information of
+the shape ``(p, p)``. A step divides the score by the information. At the end, the inverse of the information is the
+covariance.
 
 Take a logistic model with only an intercept, and 30 events in 40 rows. At 0, the score is 10 and the information is 10,
 so the first step leads to 1. The steps end at log 3, where the information is 7.5 and the standard error 0.365.
 
 A subclass of `Likelihood` supplies the sums, `NewtonFit` takes the steps, and `Estimates` is the result. A parameter
-has no estimate if it is *aliased*, following from earlier ones, or *separated*, with its maximum at infinity.
+has no estimate if it is aliased, or *separated*, with its maximum at infinity.
 
-A fit is a *task*, whose *memory* of named arrays lasts from round to round. Its *design* lists the model's columns,
-which are standardised. A step's *gain* is the decrease of the deviance that it should bring.
+The columns of the design are standardised. A step's *gain* is the decrease of the deviance that it should bring.
 """
 
 import math

@@ -9,8 +9,7 @@ A fit has two stages. The *search* takes Newton's steps in the coefficients and 
 overdispersion then have an ordinary maximum at 0, which is Poisson's model. The second stage holds alpha fixed, and
 takes the errors from the expected information, as R does.
 
-A *design* lists the model's columns, a *frame* has a site's analysed rows, and a *predictor* is log m. A *curve* is an
-array ``(3, rows)``: a function of alpha, and its first two derivatives.
+A *predictor* is log m. A *curve* is an array ``(3, rows)``: a function of alpha, and its first two derivatives.
 """
 
 import math

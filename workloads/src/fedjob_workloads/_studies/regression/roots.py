@@ -1,7 +1,7 @@
 """Maximise a log-likelihood in one unknown at a site, such as the site's own intercept, without any message.
 
-The *score* is its first derivative, and the *information* is minus its second. Newton's step is their ratio, but far
-from the maximum it can be huge. So steps are limited, and one that leaves the known bounds gives way to bisection.
+Newton's step is the ratio of score and information, but far from the maximum it can be huge. So steps are limited, and
+one that leaves the known bounds gives way to bisection.
 """
 
 import math

@@ -5,7 +5,7 @@ likelihood. Its columns are centred at their weighted means there: with equal we
 and 10. That eliminates the intercepts from the equations of the model with ``.site``. So the other estimates and their
 errors are the same, the robust ones too, but no total belongs to one site.
 
-A *design* lists the model's columns, here without an intercept. A fit's *memory* of arrays lasts from round to round.
+The design has no intercept here.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """Warn about a study's fitted regression, where R would print the same figures without comment.
 
-The aggregator calls `regression_warnings` once, with the results and the *view*, which has the formula and the counts
-of rows. *Separation* means that a term predicts some outcomes perfectly, so that its coefficient is infinite. The site
-*confounds* a term if its coefficient changes much once each site has a baseline of its own.
+The aggregator calls `regression_warnings` once, with the results and the view. *Separation* means that a term predicts
+some outcomes perfectly, so that its coefficient is infinite. The site *confounds* a term if its coefficient changes
+much once each site has a baseline of its own.
 
 A coefficient's ``adjusted`` effect is that of the main fit. An effect without an estimate has a ``reason`` instead.
 """

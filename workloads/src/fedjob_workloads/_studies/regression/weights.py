@@ -3,8 +3,8 @@
 A row with the weight 3 adds three times its loss, score and information. It is still one patient, so the inverse of the
 information is no covariance, and the deviance gives no test. Weighted fits therefore always have robust errors.
 
-Weights never leave a site. It computes them for its *frame*, its analysed rows, from the q coefficients of the other
-model. Each method that takes a frame raises `DisclosureError` if a few patients would carry most of a sum.
+Weights never leave a site. It computes them for its frame from the q coefficients of the other model. Each method that
+takes a frame raises `DisclosureError` if a few patients would carry most of a sum.
 """
 
 from abc import ABC, abstractmethod

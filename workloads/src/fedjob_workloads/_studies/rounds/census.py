@@ -1,18 +1,16 @@
-"""The *census*, round 1 of a study: count the rows, the levels that occur, and the codes of the outcome.
+"""The census, round 1 of a study: count the rows, the levels that occur, and the codes of the outcome.
 
 The columns of a model depend on all sites. If one has the stages I and II, and another II and III, both must build
-columns for II and III. The survey of tables, whose result is the *preparation*, has named the *candidates* for each
-variable's levels. The census counts them in each site's *frame*, its analysed rows. A *flag* is a sum of 0 or 1 from
-each site, of which only the sign is kept.
+columns for II and III. The preparation has named the *candidates* for each variable's levels, and the census counts
+them in each site's frame. A *flag* is a sum of 0 or 1 from each site, of which only the sign is kept.
 
-The *selection* lists the study's variables, each an expression (`Node`) with a *key*, its normalised text. ``by`` is
-the column that defines the groups of Table 1. ``min_cell`` is the fewest patients that a site allows in a group.
+``min_cell`` is the fewest patients that a site allows in a group.
 
 A site that withholds the rows of some levels *blinds* them: it sends huge negative numbers, which under masks are
 secret. The totals then tell nothing of the other sites either, and are stored as -1.
 
-In a project, the sites' common verdict, the *clearance*, says which counts none of them sends. No site's number of rows
-is known there, so the census also counts the sites that have any.
+In a project, the clearance says which counts none of them sends. No site's number of rows is known there, so the census
+also counts the sites that have any.
 """
 
 import secrets

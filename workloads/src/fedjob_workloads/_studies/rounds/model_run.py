@@ -1,7 +1,6 @@
 """One model of a study in one round: its open tasks, its next memories, and its result.
 
-A *task* is a computation from sums, whose *memory* lasts between rounds. The first is the *census* of rows and levels.
-After it, each *section* of the results lists its own. A model knows nothing of the others in its plan.
+A model knows nothing of the others in its plan.
 """
 
 import math

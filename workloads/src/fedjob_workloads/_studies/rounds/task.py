@@ -1,8 +1,8 @@
-"""The interface of a *task*: one of the computations, such as a fit, that a study runs side by side.
+"""The interface of a task: one of the computations, such as a fit, that a study runs side by side.
 
-In each round, the aggregator calls `Task.ask`, each site calls `Task.contribute` with its *frame* (its analysed rows),
-and the aggregator calls `Task.update` with the totals. Only the task's *memory* lasts from one round to the next. A
-task for a mean would ask for a sum and a count, and return ``{"mean": total / count, DONE: 1}`` after one round.
+In each round, the aggregator calls `Task.ask`, each site calls `Task.contribute` with its frame, and the aggregator
+calls `Task.update` with the totals. Only the task's memory lasts from one round to the next. A task for a mean would
+ask for a sum and a count, and return ``{"mean": total / count, DONE: 1}`` after one round.
 """
 
 from abc import ABC, abstractmethod

@@ -1,11 +1,8 @@
-"""The *view*: all that is known about a running study, read from its state. Also the base class of its sections.
+"""The view: all that is known about a running study, read from its state. Also the base class of its sections.
 
-The state consists of *memories*, which are named arrays: one from the *census* of rows and levels in round 1, and one
-for each later *task*, such as a fit. The aggregator and every site build a `View` from them in each round. So they
-agree on the outcome, the levels and the columns of the model without a further message.
-
-A variable's *key* is its normalised text. ``by`` is the column whose groups are compared, and ``.site`` is the site as
-a variable of the formula.
+The state consists of memories: one from the census, and one for each later task. The aggregator and every site build a
+`View` from them in each round. So they agree on the outcome, the levels and the columns of the model without a further
+message.
 """
 
 from abc import ABC, abstractmethod

@@ -1,8 +1,8 @@
 """The section of a study with ``competing``: cumulative incidence, Gray's test, and a Cox model for each cause.
 
-The two *causes* are the studied event and the competing one. The curves need the *exits*, the times at which rows end,
-and then a *table* of each group's events by cause and rows at risk. They take the place of the Kaplan-Meier curves,
-under the same conditions. In a *cause-specific* Cox model, the other cause counts as censored.
+The curves need the *exits*, the times at which rows end, and then a table of each group's events by cause and rows at
+risk. They take the place of the Kaplan-Meier curves, under the same conditions. In a *cause-specific* Cox model, the
+other cause counts as censored.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,6 @@
 """The section of a study's results that tells how many rows reached the model, and why the others did not.
 
-Of the rows that the sites *offer*, those in the subset are *eligible*, and the complete ones of these are *analysed*.
-All figures come from the *census* in round 1, as ``view.counts``, so this section asks for no further sums. It ends the
+All figures come from the census in round 1, as ``view.counts``, so this section asks for no further sums. It ends the
 study if no row is left, and warns of excluded rows, misspelt words and a doubtful model or event.
 """
 

@@ -1,7 +1,7 @@
 """Choose the class that fits a study's regression: Cox, ordinal, mixed, stratified, or a generalised linear model.
 
-The sections of a study call `model_of` with the *view*, which has the formula and the kind of outcome that round 1 has
-found. They then use any kind through the interface `Model`.
+The sections of a study call `model_of` with the view, which has the kind of outcome that round 1 has found. They then
+use any kind through the interface `Model`.
 """
 
 from collections.abc import Mapping

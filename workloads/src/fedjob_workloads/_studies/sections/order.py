@@ -1,6 +1,6 @@
-"""List the sections of a study. A *section* is one part of the results, with the computations that it needs.
+"""List the sections of a study.
 
-The algorithm Study creates each of them in every round, so a new analysis joins by being listed here. The order is that
+The algorithm Study creates each section in every round, so a new analysis joins by being listed here. The order is that
 of the warnings and notes, and decides which computations wait if an upload is full.
 """
 

@@ -1,7 +1,7 @@
 """The section with the figures beside survival curves: median follow-up, stated times and the stratified log-rank test.
 
 A study without ``times``, ``periods`` or ``competing`` sends nothing for them, since its sites have approved only the
-curves' *life table*. That gives bounds of the median follow-up. The exact median needs the *exits*: the times at which
+curves' life table. That gives bounds of the median follow-up. The exact median needs the *exits*: the times at which
 rows end, also by censoring.
 """
 

@@ -1,8 +1,8 @@
 """The section of a study's results with Table 1, which describes the analysed rows overall and by group.
 
-It chooses the variables, and runs two tasks: the *moments* give counts, means and standard deviations, and then the
-*quartiles* are searched. A `Samples` stands for one variable in all groups. Group 0 has all rows, and the others are
-the levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
+It chooses the variables, and runs two tasks: the moments give counts, means and standard deviations, and then the
+quartiles are searched. A `Samples` stands for one variable in all groups. Group 0 has all rows, and the others are the
+levels of the parameter ``by``. A variable is *measured* if it has other numbers than 0 and 1. If a site has too few
 patients in some cell, a variable is shown only overall or not at all, and a note says so.
 """
 

@@ -1,14 +1,13 @@
 """Find the conditions in a formula or subset that set a few patients apart, also deep inside a term.
 
-A site with a strict policy calls this before it accepts a study, with its rows as a `Sample`. A group is *small*, and
-a value is *rare*, if it has fewer patients than ``sample.min_cell``. The site refuses:
+A site with a strict policy calls this before it accepts a study, with its rows as a `Sample`. The site refuses:
 
 - a condition with a small side, as in ``I(age > 97)``, also one that a function hides, as in ``pmax(age, 97)``;
 - two thresholds with a small group between them, as in ``I(age > 60) + I(age > 60.1)``;
-- a *guess* at a rare value, as in ``weight == 83.4``. It is refused also if no row matches, since otherwise the
-  refusal would confirm the value.
+- a guess at a rare value, as in ``weight == 83.4``. It is refused also if no row matches, since otherwise the refusal
+  would confirm the value.
 
-A *plain* condition is an ordinary criterion for inclusion, such as ``age >= 18``. Expressions are trees of `Node`.
+A *plain* condition is an ordinary criterion for inclusion, such as ``age >= 18``.
 """
 
 from collections.abc import Collection, Iterable, Iterator

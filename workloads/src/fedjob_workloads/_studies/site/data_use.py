@@ -1,8 +1,7 @@
 """Tell the client's general checks how a study uses a table.
 
-Two checks ask: the *survey*, which compares the sites' columns before round 1, and the hiding of small cells in a
-report. The answers come from each model's *frame*: its variables in the complete rows of its subset. Columns are named
-by their *keys*, their normalised names.
+Two checks ask: the survey, and the hiding of small cells in a report. The answers come from each model's frame. Columns
+are named by their keys.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,7 @@
 """Describe a study that a site has loaded, for ``fedjob-client check`` and for the audit log.
 
-The list of what is sent is the one on the consent screen. This file adds what is known only once the table is read:
-the columns that a ``.`` in the formula stands for, and the *frame*, the complete rows of the study's subset.
+The list of what is sent is the one on the consent screen. This file adds what is known only once the table is read: the
+columns that a ``.`` in the formula stands for, and the frame.
 """
 
 from collections.abc import Iterator

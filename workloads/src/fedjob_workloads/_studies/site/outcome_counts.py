@@ -1,8 +1,8 @@
 """Count a site's missing outcomes by arm, and flag its causes, for `fedjob_workloads._studies.inputs.outcomes`.
 
-A *gap* is a missing outcome, and a *cause* the event, the competing event, or neither. A model's *frame* has the rows
-that the file *offers*, of which those in the subset are compared. Every count is of patients, and is rounded down to a
-multiple of ``minCell``, so a small group looks like none. The flags follow from such counts alone.
+A *cause* is the event, the competing event, or neither. Of the offered rows, those in the subset are compared. Every
+count is of patients, and is rounded down to a multiple of ``minCell``, so a small group looks like none. The flags
+follow from such counts alone.
 
 In a project, only flags leave. They are about unchanged columns in the whole cohort, so no subset or threshold moves
 them.

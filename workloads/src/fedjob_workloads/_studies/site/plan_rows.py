@@ -4,7 +4,7 @@ Two models must differ as two jobs must: if one has 200 patients and the other 1
 patient's row. The site knows all models at once, so it also tests every combination of their rows. For example,
 ``age <= 50`` plus ``age >= 50`` minus all rows leaves the patients of exactly 50. A project's rules do both instead.
 
-A model's *frame* has the rows that it analyses. The *survey* sums each column over the frames that use it.
+The survey sums each column over the frames that use it.
 """
 
 from collections.abc import Iterator, Sequence

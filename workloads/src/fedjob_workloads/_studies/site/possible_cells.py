@@ -5,8 +5,8 @@ A strict site refuses a study whose conditions meet in no row, since that may be
 empty at any site, and so answers no guess. To find the possible cells, the conditions are evaluated on synthetic rows
 with every combination of their inputs.
 
-The `Sample` has the site's rows. An input's *domain* is the values that the synthetic rows give it. A value is *rare*
-if too few patients have it; no domain lists one, so that the answer confirms no guess.
+The `Sample` has the site's rows. An input's *domain* is the values that the synthetic rows give it. No domain lists a
+rare value, so that the answer confirms no guess.
 """
 
 import math

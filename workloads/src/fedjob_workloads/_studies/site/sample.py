@@ -1,7 +1,6 @@
 """The rows on which a site with a strict policy tests the expressions of a study.
 
 The rules for formulas compute each part of an expression on a `Sample`, and count the patients whom it sets apart.
-An expression is a tree of `Node`. A value is *rare* if fewer patients have it than ``min_cell``.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,10 +1,9 @@
 """Open a client's table for a study, under the permissions of the site's policy.
 
-The client creates one `StudySource` when it loads the job. In each round, the source hands the algorithm the *frame*:
-the study's variables in the complete rows of its subset.
+The client creates one `StudySource` when it loads the job. In each round, the source hands the algorithm the frame.
 
-The *offer* is what a site's policy allows for this table, and the *limits* are its smallest numbers of patients. A
-client that the job starts itself has no policy, and so no offer.
+The *limits* are the site's smallest numbers of patients. A client that the job starts itself has no policy, and so no
+offer.
 """
 
 from collections.abc import Iterable, Mapping

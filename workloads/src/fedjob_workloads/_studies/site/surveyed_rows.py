@@ -1,7 +1,7 @@
-"""Choose the rows in which the *survey*, a site's summary before round 1, covers each column of a study.
+"""Choose the rows in which the survey covers each column of a study.
 
-A *frame* has the rows that one model analyses. A column is surveyed in the frames that use it and nowhere else, so the
-survey finds every level that a model needs, and sums no value that the study leaves out.
+A column is surveyed in the frames that use it and nowhere else, so the survey finds every level that a model needs, and
+sums no value that the study leaves out.
 
 A project's rules judge each frame, but not their union. There the first frame that uses a column stands for all; the
 project declares the levels anyway. All flags here have an entry for each row that the site offers.

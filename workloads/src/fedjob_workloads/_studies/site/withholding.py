@@ -3,9 +3,8 @@
 In ``Surv(days, died) ~ age`` with ``by: arm``, only Table 1 and the curves count the deaths in each arm. If one arm has
 two, those figures stay here. With ``+ arm``, the fit's own sums count them, so the site's rules refuse as they stand.
 
-The choice follows from the file and the job alone, so it is the same after a restart. It goes into each model's
-*frame*, its analysed rows, under the names of `withheld`. The rules then skip those figures, and the tasks ask all
-sites to leave them out. A *table* is a tuple of factors, such as (arm, died), whose *cells* are their combinations.
+The choice follows from the file and the job alone, so it is the same after a restart. It goes into each model's frame
+under the names of `withheld`. The rules then skip those figures, and the tasks ask all sites to leave them out.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -1,7 +1,7 @@
 """Two pieces of advice that several warnings about a survival study share, before round 1 and after the fit.
 
-One is for an effect that changes with time. The other is for a *competing event*, which prevents the studied one. This
-module must not import NumPy, since the operator uses it.
+One is for an effect that changes with time. The other is for a competing event. This module must not import NumPy,
+since the operator uses it.
 """
 
 from typing import Final

@@ -3,8 +3,6 @@
 A row with the linear predictor u has the event by the time t with the probability 1 - exp(-H(t) exp(u)). H rises at
 each event by one over the sum of exp(u) of the rows at risk, with Efron's method for ties. The last step of the fit has
 computed these rises already, so no further sum leaves a site.
-
-The *view* has the results of earlier rounds, and the *timeline* lists each stratum and time with events.
 """
 
 from typing import NamedTuple

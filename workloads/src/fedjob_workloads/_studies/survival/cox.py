@@ -2,7 +2,7 @@
 
 `CoxModel` chooses the likelihood that Newton's method maximises. With ``strata(.site)``, each site compares only its
 own rows. Otherwise rows are compared across sites, which needs sums by the time of each event: the sites must consent
-to that, or the times must be rounded to a *grid*. The *timeline* of all event times is then found before any fit.
+to that, or the times must be rounded to a grid. The timeline of all event times is then found before any fit.
 
 An evaluation *overflows* if a hazard is too large or small for a float, and its step is then halved.
 """

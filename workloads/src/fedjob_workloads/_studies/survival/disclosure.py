@@ -2,10 +2,10 @@
 
 Survival curves and a Cox model across sites need sums over the rows at risk at each event. The sums at two neighbouring
 times differ by the rows between them, which is often one patient. So a site sends them only if its policy allows event
-times, or if times are rounded to a *grid* whose steps hold enough patients.
+times, or if times are rounded to a grid whose steps hold enough patients.
 
 A site checks `objections` before it takes part. Every task then gets its times from `shared_times`, which checks again.
-The *frame* has the site's analysed rows, and its ``consent`` the permissions of the policy.
+The frame's ``consent`` has the permissions of the site's policy.
 """
 
 from collections.abc import Iterable, Iterator

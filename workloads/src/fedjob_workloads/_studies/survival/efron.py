@@ -1,13 +1,13 @@
 """Cox's partial likelihood with Efron's method for ties, split into a part of the rows and a part of the events.
 
-A row's *risk* is the exponential of its linear predictor. Each event contributes its risk, divided by the sum of the
-risks of all rows that are still followed. Take five patients with the risks 1, 1, 1, 2 and 3, of whom the last two die
-on the same day. The first death is compared with all five, whose sum is 8. It is unknown who died first, so for the
-second, each of the two counts half: 3 + 5/2. The day contributes 2 · 3 / (8 · 5.5) (Efron, JASA 72, 1977).
+Each event contributes its row's risk, divided by the sum of the risks of all rows that are still followed. Take five
+patients with the risks 1, 1, 1, 2 and 3, of whom the last two die on the same day. The first death is compared with all
+five, whose sum is 8. It is unknown who died first, so for the second, each of the two counts half: 3 + 5/2. The day
+contributes 2 · 3 / (8 · 5.5) (Efron, JASA 72, 1977).
 
-A *slot* is a stratum and time with events. Its rows are summed in up to two *cells*: the tied events (here 5), and the
-rest (3). A single event needs no cell of its own. A cell's *hazard* is the number of events that a row with the risk 1
-expects there: 1/8 + 1/5.5 for the rest, and 1/8 + 0.5/5.5 for the tied.
+A slot's rows are summed in up to two cells: the tied events (here 5), and the rest (3). A single event needs no cell of
+its own. A cell's *hazard* is the number of events that a row with the risk 1 expects there: 1/8 + 1/5.5 for the rest,
+and 1/8 + 0.5/5.5 for the tied.
 
 `RowTerms` runs at a site, and gives the sums of the cells. From their totals, `EventTerms` gives the hazards, with
 which the rows compute their derivatives. For p columns, the score is ``(weightings, p)`` and the information

@@ -1,4 +1,4 @@
-"""Find the *timeline* of a survival study: each stratum and time at which any site has events, with their number.
+"""Find the timeline of a survival study: each stratum and time at which any site has events, with their number.
 
 Curves and a Cox model across sites need it before they can ask for sums by time. Sites can only send sums of a fixed
 shape, not lists. So each enters its events into a *sketch*, a table from whose total all entries can be recovered. The

@@ -1,4 +1,4 @@
-"""Find the *exits* of all sites: each time at which rows end, with their number by stratum and by cause.
+"""Find the exits of all sites: each time at which rows end, with their number by stratum and by cause.
 
 A *cause* is censoring, the studied event or a competing one. The exact median follow-up, the cumulative incidence and
 Fine and Gray's weights need these times. They are found like those of the events, under the same consent or on the same

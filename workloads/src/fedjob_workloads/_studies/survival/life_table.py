@@ -1,7 +1,7 @@
-"""Pool the *life table* for survival curves in one round: the events and the rows at risk, as ``(groups, times)``.
+"""Pool the life table for survival curves in one round: the events and the rows at risk, as ``(groups, times)``.
 
-The times are those of the *timeline*, at which any site has an event. The rows at risk are those that have started
-before a time, less those that have stopped before it. With the stops 2, 4 and 6, they are 3 at time 2 and 1 at time 6.
+The rows at risk are those that have started before a time, less those that have stopped before it. With the stops 2, 4
+and 6, they are 3 at time 2 and 1 at time 6.
 
 A plot also shows the rows at risk at its *ticks*, such as 0, 100, 200. No sum tells beforehand how long rows are
 followed after the last event. So the sites count for five *axes* with ever wider ticks, and the aggregator keeps the

@@ -1,17 +1,16 @@
 """Arrange the sums by which Cox's partial likelihood is evaluated: within sites in one round, across them in two.
 
-Each event is compared with the rows that are at risk at its time, by their *risks*, the exponentials of their linear
-predictors. Within sites, each site does that alone, and sends only loss, score and information. Across sites:
+Each event is compared with the rows that are at risk at its time, by their risks. Within sites, each site does that
+alone, and sends only loss, score and information. Across sites:
 
-1. The sites sum their risks, and the products of these with the p columns, in each *cell*: the rows at risk at one
-   time, or its tied events. The aggregator derives each cell's *hazard*, and keeps it as the *interim*.
+1. The sites sum their risks, and the products of these with the p columns, in each cell. The aggregator derives each
+   cell's *hazard*, and keeps it as the *interim*.
 2. Given the hazards, the sites send loss, score and information.
 
 One round would need each pair of columns in each cell. For 20 columns and 1,000 cells, that is 421,000 numbers; the two
 rounds take 21,000 and 421. Newton's method calls these classes for each of its steps.
 
-The *loss* is minus the log-likelihood, the *score* is the log-likelihood's gradient, and the *information* is minus its
-second derivatives. The *timeline* lists the times with events, and a *frame* has a site's analysed rows.
+The loss is minus the log-likelihood.
 """
 
 from collections.abc import Iterator, Mapping

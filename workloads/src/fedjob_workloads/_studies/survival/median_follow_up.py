@@ -1,9 +1,9 @@
 """The median follow-up by the *reverse* Kaplan-Meier method, in which censoring is the event and events are censored.
 
-It is exact if the study knows the *exits*, the times at which rows end (Schemper and Smith, Controlled Clinical Trials
-17, 1996). A life table alone only tells between which two of its times a row was censored: with 10 rows at risk and one
-event on day 30, and 6 at risk on day 45, three were censored in between. Moving all of them to either end gives two
-curves, whose medians enclose the exact one.
+It is exact if the study knows the exits (Schemper and Smith, Controlled Clinical Trials 17, 1996). A life table alone
+only tells between which two of its times a row was censored: with 10 rows at risk and one event on day 30, and 6 at
+risk on day 45, three were censored in between. Moving all of them to either end gives two curves, whose medians enclose
+the exact one.
 """
 
 from typing import Final

@@ -1,7 +1,7 @@
 """Turn a study's Cox likelihood into that of other events in the same rows: another cause, or those of one period.
 
 All other events then count as censored. Within sites, only the outcome changes. Across sites, the likelihood also needs
-the *timeline* of the new events, the times at which any site has some.
+the timeline of the new events.
 """
 
 from dataclasses import dataclass, replace

@@ -1,8 +1,7 @@
 """Record which of a site's rows are at risk at which event, and sum over that relation in both directions.
 
-Cox's likelihood needs a sum over the rows at risk for each event, and a sum over these events for each row. A *slot* is
-a stratum and time with events. Each slot has a *cell* for its rows at risk. If its events are tied, they are not in
-that cell, but in a second one. Events on the days 2, 5 and 5 give two slots and three cells.
+Cox's likelihood needs a sum over the rows at risk for each event, and a sum over these events for each row. Events on
+the days 2, 5 and 5 give two slots and three cells.
 
 A row is at risk in a range of slots. A running sum that subtracts the rows which leave would lose all digits when
 hazards differ widely. So each range is split at a multiple of a power of two into two *runs*, as in a disjoint sparse

@@ -1,7 +1,6 @@
 """Relate rows to the times that lie within a *span* of each, such as its follow-up or all the time after it.
 
-This is `RiskSets` without the special treatment of tied events, so sums have one entry for each *slot*: a stratum and
-time of the timeline.
+This is `RiskSets` without the special treatment of tied events, so sums have one entry for each slot.
 """
 
 from typing import Any

@@ -1,7 +1,7 @@
 """Read a curve of survival or of cumulative incidence at the parameter ``times``, as ``summary(survfit, times =)``.
 
 A curve keeps its value until the next event. It has none after the last row has ended, so one task counts the rows at
-risk at these times. The *life table* has the groups and the times of the events.
+risk at these times. The life table has the groups and the times of the events.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,8 +1,8 @@
 """The log-rank test within the formula's strata, as R's ``survdiff(… ~ group + strata(…))``.
 
-The test adds the groups' *excess* of observed over expected events, and its covariance, over all *slots*: the strata
-and times with events. With ``strata(.site)``, each site computes both from its exact times, and sends nothing by time.
-Otherwise the sites send each group's events and rows at risk in each slot.
+The test adds the groups' *excess* of observed over expected events, and its covariance, over all slots. With
+``strata(.site)``, each site computes both from its exact times, and sends nothing by time. Otherwise the sites send
+each group's events and rows at risk in each slot.
 """
 
 from collections.abc import Mapping

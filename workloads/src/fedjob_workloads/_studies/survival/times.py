@@ -1,8 +1,8 @@
-"""Read the times and strata of a survival study from a site's *frame*, its analysed rows.
+"""Read the times and strata of a survival study from a site's frame.
 
 ``Surv(start, stop, event)`` gives each row an interval in which it is at risk. With the parameter ``timeGrid``, both
-ends are rounded up to multiples of the *grid*, so that no sum tells an exact time. On a grid of 30, the interval
-(10, 45] becomes (30, 60], and (35, 45] becomes empty. All arrays have the shape ``(rows,)``.
+ends are rounded up to multiples of the grid, so that no sum tells an exact time. On a grid of 30, the interval (10, 45]
+becomes (30, 60], and (35, 45] becomes empty. All arrays have the shape ``(rows,)``.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,8 +1,8 @@
 """Warn of two mistakes in a formula with ``Surv()`` that no fit would show.
 
-A *competing event* prevents the studied one, yet counts as censored: ``status == "relapse"`` does that to ``dead``. And
-a term that reads the time or the event lets the outcome predict itself. The aggregator calls `survival_warnings` for
-the results, with the *view*, which has the formula and the levels that the sites have counted in round 1.
+A competing event prevents the studied one, yet counts as censored: ``status == "relapse"`` does that to ``dead``. And a
+term that reads the time or the event lets the outcome predict itself. The aggregator calls `survival_warnings` for the
+results, with the view.
 """
 
 import re

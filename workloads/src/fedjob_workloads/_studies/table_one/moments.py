@@ -8,8 +8,7 @@
 Each variable has a *table* with a row for each group, where group 0 has all rows. The memory's ``rows`` says how many
 of these each table has: none, only group 0, or all. Its ``cells`` are the entries of all tables in one flat array.
 
-A `Samples` is one variable in all groups, and the *frame* has a site's analysed rows. A variable is *measured* if it
-has other numbers than 0 and 1.
+A `Samples` is one variable in all groups. A variable is *measured* if it has other numbers than 0 and 1.
 """
 
 from collections.abc import Mapping, Sequence

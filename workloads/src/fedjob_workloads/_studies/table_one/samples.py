@@ -1,11 +1,11 @@
 """Select a site's values of one variable in each group of Table 1, and decide whether it must withhold them.
 
-The tasks of Table 1 read the *frame*, a site's analysed rows, only through `Samples`, so none can skip the check. A
-*cell* is small if it has patients, but fewer than the site's ``minCell``. For a category, each level in each group is a
-cell: with ``minCell`` 5, two smokers in one arm and nine in the other are told only as eleven overall. For numbers, the
-cells are a group's patients, and those of them who differ from its most common value.
+The tasks of Table 1 read the frame only through `Samples`, so none can skip the check. A cell is small if it has
+patients, but fewer than the site's ``minCell``. For a category, each level in each group is a cell: with ``minCell`` 5,
+two smokers in one arm and nine in the other are told only as eleven overall. For numbers, the cells are a group's
+patients, and those of them who differ from its most common value.
 
-In a project, no site decides alone: all follow their common verdict, the *clearance*.
+In a project, no site decides alone: all follow the clearance.
 """
 
 from dataclasses import dataclass

@@ -1,7 +1,10 @@
 """Grow boosted trees from the sites' summed histograms, and predict with them.
 
-A row's *margin* is its raw score so far. Its *gradient* and *curvature* are the first two derivatives of its loss
-there. Each column is divided into *bins*, and a node's *histogram* has the sums of its rows' derivatives in each bin.
+A row's *gradient* and *curvature* are the first two derivatives of its loss at its margin. They are rounded to a *pair*
+of integers. The *units* say which gradient and which curvature the integer 1 stands for, and follow from the
+*magnitude*: no gradient exceeds 2 to that power. Each column is divided into *bins*, a number at its *edges*. A node's
+*histogram* has the sum of its rows' pairs in a *cell* for each bin of each column. A split's *cut* is the first bin
+that goes right.
 
 - Before the first tree, `start` finds the base margin, the `units` of the integers, and the `edges` of the `bins`.
 - At the aggregator, `growth` writes `questions`, chooses `splits`, and appends to the `forest`.

@@ -1,7 +1,7 @@
 """Answer the aggregator's queries for boosted trees at a site, and keep the work that the next query can reuse.
 
-Most queries ask for the *histograms* of some nodes: the sums of their rows' gradients in each bin of each column. That
-takes four things, each of which is renewed only when it is outdated::
+Most queries ask for the histograms of some nodes. That takes four things, each of which is renewed only when it is
+outdated::
 
     the bin of each value                       once for a job
     the margins, each row's score so far        once for a round, by adding the last trees
@@ -9,10 +9,6 @@ takes four things, each of which is renewed only when it is outdated::
     the partition of the rows into nodes        one level further for each query
 
 All of it follows from the site's rows, the state and one query. So a site that restarts gives the same answers.
-
-The *forest* is the model in the job's state, and its *base margin* is every row's score before the first tree. The
-*units* say which gradient the integer 1 stands for. They follow from the *magnitude*: no gradient exceeds 2 to that
-power. A row's *pair* is its two integers, for the gradient and the curvature of its loss.
 """
 
 from collections.abc import Iterator, Mapping

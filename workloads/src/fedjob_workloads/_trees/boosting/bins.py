@@ -1,11 +1,11 @@
-"""The *bins* into which boosted trees divide each input, and splits in terms of these bins.
+"""The bins into which boosted trees divide each input, and splits in terms of these bins.
 
-A number with the *edges* 40 and 60 has four bins: below 40, from 40, from 60, and missing. A category has one for each
-level, and one for missing values. In a histogram, the bins of all inputs follow each other as its *cells*. With that
+A number with the edges 40 and 60 has four bins: below 40, from 40, from 60, and missing. A category has one for each
+level, and one for missing values. In a histogram, the bins of all inputs follow each other as its cells. With that
 number and a category of two levels, the sizes are [4, 3], the starts are [0, 4, 7], and there are 7 cells.
 
-While a tree grows, aggregator and sites name a split by its *cut*, the first bin that goes right. The finished tree
-stores the *threshold* instead: here, the cut 2 is the threshold 60.
+While a tree grows, aggregator and sites name a split by its cut. The finished tree stores the *threshold* instead:
+here, the cut 2 is the threshold 60.
 """
 
 from bisect import bisect_right

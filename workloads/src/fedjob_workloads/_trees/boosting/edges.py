@@ -1,4 +1,4 @@
-"""Find the *edges* that divide each numeric column into bins of about equal size, from summed counts alone.
+"""Find the edges that divide each numeric column into bins of about equal size, from summed counts alone.
 
 The aggregator runs `find_edges` before the first tree, and the sites answer with `count_parts`. The bits of a float32
 become a *key*, an integer with the same order. A *range* is all keys with some *prefix*. Sites count their rows in the

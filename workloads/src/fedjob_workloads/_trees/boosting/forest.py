@@ -1,8 +1,6 @@
-"""The model of boosted trees, the *forest*: its tensors in a checkpoint, their validation, and its predictions.
+"""The model of boosted trees, the forest: its tensors in a checkpoint, their validation, and its predictions.
 
-Aggregator, sites, reports and exports all read a checkpoint with `Forest.of`. A row's *margin* is the base margin plus
-the value of its leaf in each tree. It is the predicted number, or the log odds of two classes. More classes have one
-*output* each, with its own margin and trees.
+Aggregator, sites, reports and exports all read a checkpoint with `Forest.of`.
 
 The nodes of all trees follow each other in flat arrays. Those of one tree are in breadth-first order, so the children
 of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could form a cycle. This tree splits input 0 at
@@ -11,8 +9,6 @@ of its k-th split are its nodes 2k + 1 and 2k + 2, and no array of links could f
     node          0    1    2    3    4
     columns       0   -1    3   -1   -1
     thresholds   60    0  1.5    0    0
-
-The *preparation*, which a checkpoint also has, lists the table's input columns with their levels, and the classes.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,15 +1,11 @@
-"""Compute each row's *gradient* and *curvature* at a site, and round them once to integers.
+"""Compute each row's gradient and curvature at a site, and round them once to integers.
 
-They are the first two derivatives of the row's loss with respect to its *margin*, its score from the earlier trees.
 For a number, the gradient is the error, margin less label, and the curvature is 1. For two classes and the probability
-q, they are q - label and q (1 - q): a row of class 1 at the margin 0 has -0.5 and 0.25. A site computes them once in a
-round, as a *pair* of integers for each row.
+q, gradient and curvature are q - label and q (1 - q): a row of class 1 at the margin 0 has -0.5 and 0.25. A site
+computes them once in a round, as a pair of integers for each row.
 
-A regression also needs the *magnitude* of its errors, a power of two above them, and the mean label. The last three
-functions give these. A sum that might overflow travels as a high and a low part, its *limbs*.
-
-The round's *units* say which gradient and which curvature the integer 1 stands for. There is one *output*, with its own
-margins, for a number or two classes, and otherwise one for each class. The *kernels* are compiled loops.
+A regression also needs the magnitude of its errors, and the mean label. The last three functions give these. A sum that
+might overflow travels as a high and a low part, its *limbs*.
 """
 
 from dataclasses import dataclass

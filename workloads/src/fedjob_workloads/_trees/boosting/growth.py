@@ -1,16 +1,15 @@
 """Grow the trees of one round at the aggregator, level by level, from the sites' summed histograms.
 
-`next_round` is a generator: it yields a query, and receives the total of the sites' answers. A node's *histogram* has
-the sums of its rows' gradients and curvatures in each bin of each column, as integers of the shape ``(cells, 2)``. It
-gives the node's best split. There is one tree for each *output*. Its root is node 1, and n has the children 2n, 2n + 1.
+`next_round` is a generator: it yields a query, and receives the total of the sites' answers. A node's histogram has
+integers of the shape ``(cells, 2)``. It gives the node's best split. There is one tree for each output. Its root is
+node 1, and n has the children 2n, 2n + 1.
 
 Only the smaller child is asked for. If a root with 1,000 rows splits into 100 and 900, the sites sum the 100, and the
-other histogram is the root's less that one. The *units* of the integers are those that fitted the last round. If the
+other histogram is the root's less that one. The units of the integers are those that fitted the last round. If the
 sites report that they are too small, the round begins again with larger ones.
 
-The *forest* is the model so far. It has one output, or one for each of more than two classes. The units follow from the
-number of rows and the *magnitude*: no gradient exceeds 2 to that power. The *excess* counts the rows whose gradient
-does.
+The units follow from the number of rows and the magnitude, which bounds the gradients. The *excess* counts the rows
+whose gradient exceeds that bound.
 """
 
 import math

@@ -1,8 +1,8 @@
-"""Compute a site's *histograms*: for each node of a tree, the sums of its rows' gradients in every bin of every column.
+"""Compute a site's histograms: for each node of a tree, the sums of its rows' gradients in every bin of every column.
 
-This is the inner loop of boosting, and runs for each level of each tree. Each row has a *pair* of integers, gradient
-and curvature. Rows in the bins 0, 1 and 0 with the gradients 5, 7 and -2 give the sums 3 and 7 for that column. In an
-answer, the bins of all columns follow each other as *cells*, so a histogram has the shape ``(cells, 2)``.
+This is the inner loop of boosting, and runs for each level of each tree. Rows in the bins 0, 1 and 0 with the gradients
+5, 7 and -2 give the sums 3 and 7 for that column. In an answer, the bins of all columns follow each other as cells, so
+a histogram has the shape ``(cells, 2)``.
 
 The kernel first adds to a *table* in which the columns are a fixed *stride* apart, four columns at a time. A column
 with more bins than the stride *shifts* all later ones. A row's *slot* in a column is its bin plus that shift.

@@ -1,8 +1,7 @@
 """Convert a site's table to the arrays from which boosted trees grow: inputs, labels, and the bin of each value.
 
-The *preparation*, on which all sites have agreed, lists the inputs with their levels, and the classes. Trees neither
-scale inputs nor fill missing values. A site finds the *bins* once for a job: with the edges 40 and 60, the ages 35, 60
-and NaN have the bins 0, 2 and 3, since the last bin is for missing values.
+Trees neither scale inputs nor fill missing values. A site finds the bins once for a job: with the edges 40 and 60, the
+ages 35, 60 and NaN have the bins 0, 2 and 3, since the last bin is for missing values.
 """
 
 from typing import Final

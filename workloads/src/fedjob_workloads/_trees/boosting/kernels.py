@@ -2,10 +2,9 @@
 
 In order, they compute gradients, find bins, sum histograms, divide rows at a split, choose a split, and predict.
 
-A row's *margin* is its score so far. Its *pair* is two integers: its gradient, and its *packed* curvature, which is
-shifted left by ``row_bits`` above a count of 1. ``factors`` has the integers per unit of gradient and of curvature, the
-largest gradient, and the scale of the loss. A loss is summed as two *limbs*, its high and its low bits. A *cell* of a
-histogram has the sum of the pairs in one bin, and the last bin of each column is for missing values.
+The curvature in a row's pair is *packed*: it is shifted left by ``row_bits`` above a count of 1. ``factors`` has the
+integers per unit of gradient and of curvature, the largest gradient, and the scale of the loss. A loss is summed as two
+*limbs*, its high and its low bits. The last bin of each column is for missing values.
 
 The kernels check no index. They use neither ``fastmath`` nor a library's ``exp`` and ``log``, only operations that IEEE
 754 defines to the bit, so a row's result depends on neither the processor nor its place in a vector. Indices are

@@ -1,14 +1,13 @@
 """Keep a site's rows sorted by the nodes of the growing trees, so that each level costs one pass over them.
 
-There is one tree for each *output*. Its root is node 1, and the children of n are 2n and 2n + 1. The rows of a node are
-a *span* of one array. If the root sends the rows 1 and 3 of five to the left, the array becomes [1, 3, 0, 2, 4]; node 2
+There is one tree for each output. Its root is node 1, and the children of n are 2n and 2n + 1. The rows of a node are a
+*span* of one array. If the root sends the rows 1 and 3 of five to the left, the array becomes [1, 3, 0, 2, 4]; node 2
 has the span (0, 2), and node 3 has (2, 5).
 
 Each query brings the splits above its nodes, which `Partition.follow` applies. In the next round, the same spans serve
-to add the finished trees' leaves to the rows' *margins*, their scores so far.
+to add the finished trees' leaves to the rows' margins.
 
-A model has one output, or one for each of more than two classes. Values are known here only by their *bins*. A split's
-*cut* is the first bin that goes right, so its threshold has to be an *edge* between two bins.
+Values are known here only by their bins. So a split's threshold has to be an edge between two bins.
 """
 
 from collections.abc import Iterable, Mapping

@@ -4,11 +4,8 @@ A `Query` is the engine's message: named arrays, the shape of the answer, and a 
 A *question* is its typed form. The coordinator may write anything, and the compiled kernels check no index, so a site
 computes only with what `read` returns.
 
-Before the first tree, `Classes`, or `Magnitudes` and `Labels`, give the *base margin*, which is every row's first
-score. `Ranges` give the *edges* that divide numbers into bins. After that, `Histograms` grow each level of each tree.
-
-The *forest* is the model so far, with one tree per round for each *output*: one, or one for each of more than two
-classes. Sums are integers, and their *units* say which gradient the integer 1 stands for.
+Before the first tree, `Classes`, or `Magnitudes` and `Labels`, give the base margin. `Ranges` give the edges that
+divide numbers into bins. After that, `Histograms` grow each level of each tree.
 """
 
 import math

@@ -5,12 +5,9 @@ times the learning rate, and its *score* is G² / (H + l2). A split *gains* the 
 node. With l2 = 1, and G = -4 and 4 on two sides that each have H = 3, the gain is 4 + 4 - 0, and the values are 1 and
 -1 before the learning rate.
 
-The histogram has the shape ``(cells, 2)``, with a *cell* for each bin of each column. Its sums are integers in the
-round's *units*. Each border between two bins is tried, with the missing values on either side. The levels of a category
-are first sorted by their value, and then cut like the bins of a number.
-
-The units say which gradient and which curvature the integer 1 stands for. A split's *cut* is the first bin that goes
-right.
+The histogram has the shape ``(cells, 2)``. Its sums are integers in the round's units. Each border between two bins is
+tried, with the missing values on either side. The levels of a category are first sorted by their value, and then cut
+like the bins of a number.
 """
 
 from typing import Final, NamedTuple

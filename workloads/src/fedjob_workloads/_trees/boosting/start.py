@@ -1,11 +1,11 @@
-"""Check the state from which boosted trees continue, and prepare an empty *forest*, their model, for its first tree.
+"""Check the state from which boosted trees continue, and prepare an empty forest for its first tree.
 
-Aggregator and sites read each state with `forest_of` and `preparation_of`; the *preparation* lists the table's inputs
-and classes. In round 1, the aggregator runs `prepare_first_round`, which yields queries and receives the sites' totals.
-It finds the *edges* that divide numbers into bins, and:
+Aggregator and sites read each state with `forest_of` and `preparation_of`. In round 1, the aggregator runs
+`prepare_first_round`, which yields queries and receives the sites' totals. It finds the edges that divide numbers into
+bins, and:
 
-- the *base margin*, every row's score before any tree. It is the mean label, or for 25 % events, log(1/3) = -1.1;
-- the *magnitude*, a power of two above every gradient, which sets the unit of the integer sums.
+- the base margin, every row's score before any tree. It is the mean label, or for 25 % events, log(1/3) = -1.1;
+- the magnitude, a power of two above every gradient, which sets the unit of the integer sums.
 """
 
 import math

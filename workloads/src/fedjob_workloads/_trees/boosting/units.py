@@ -1,8 +1,8 @@
 """The units in which the gradients and losses of boosted trees become integers, chosen so that no total overflows.
 
 Sums of integers are the same in any order. The aggregator chooses the units of a round, and the sites round to them. A
-*cell* of a histogram has two int64. One is the sum of the gradients. The other is *packed*: it has the sum of the
-curvatures (the second derivatives of the loss) in its high bits, and the number of rows in its low ones.
+cell of a histogram has two int64. One is the sum of the gradients. The other is *packed*: it has the sum of the
+curvatures in its high bits, and the number of rows in its low ones.
 
 Take a million rows, which need 20 bits, and two classes. A gradient is at most 1, so with the unit 2⁻⁴² the total stays
 below 2⁶². A curvature is at most 1/4. It has 63 - 2 · 20 = 23 bits, and so the unit 2⁻²⁵.

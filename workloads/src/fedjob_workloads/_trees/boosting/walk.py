@@ -1,4 +1,4 @@
-"""Walk rows down finished trees, and add the values of the leaves that they reach to their *margins*, the raw scores.
+"""Walk rows down finished trees, and add the values of the leaves that they reach to their margins.
 
 `Forest.margins` calls this for evaluations and predictions. At a split, a row takes the *step* 0 to the left child or
 1 to the right one, which is stored next to it. Many rows are walked by a compiled kernel. Few are walked with NumPy,

@@ -1,11 +1,9 @@
 """Create, evaluate and apply a forest at a client. The algorithm `Boosting` grows it, so nothing is trained here.
 
-A row's *margin* is the sum of its leaves' values and the base margin: the predicted value, or the log odds of a class.
-Margins have the shape (rows, outputs), with one output for values or two classes, and otherwise one for each class.
-Those of the held-out rows are cached, so the evaluation of a round walks only its new trees.
+Margins have the shape (rows, outputs). Those of the held-out rows are cached, so the evaluation of a round walks only
+its new trees.
 
-A *host* is one process with many clients, which creates a trainer anew for each call. The *preparation* lists the
-table's inputs and classes.
+A host creates a trainer anew for each call.
 """
 
 from collections.abc import Hashable, Mapping

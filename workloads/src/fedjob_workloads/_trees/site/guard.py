@@ -3,8 +3,8 @@
 The client runs them when it joins and when a model arrives. They are the checks of every model on a table, with the
 two differences in `TreeGuard`.
 
-The checks refuse a *small group*: a value that fewer patients have than the site's policy allows. The model's
-*preparation* lists its inputs, and a column is *encoded* once it has the numbers that the model sees.
+The checks refuse a *small group*: a value that fewer patients have than the site's policy allows. A column is *encoded*
+once it has the numbers that the model sees.
 """
 
 from collections.abc import Iterator

@@ -6,7 +6,7 @@ scores. `TreeSource` then reads the file again.
 
 ``kinds`` names the columns that have to be read as numbers, and those as categories. A table's ``label_guess`` tells
 who chose the kind of its label: the site, the survey, or ``None`` if the job states it. An *own client* is one that the
-job starts itself, and the *offer* is what another site's policy allows.
+job starts itself.
 """
 
 from dataclasses import replace

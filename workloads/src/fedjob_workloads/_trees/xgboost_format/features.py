@@ -1,10 +1,8 @@
 """Match the inputs of a forest to the features of an XGBoost model, so that it takes a table as pandas reads it.
 
 The forest knows columns and categories by keys, in its own order. XGBoost takes the columns in the order and spelling
-of the file, and knows a category by its *code*: its position among the sorted values. If the forest has the levels
+of the file, and knows a category by its code: its position among the sorted values. If the forest has the levels
 ``("south", "north")`` and the file says South and North, their codes are ``(1, 0)``.
-
-A *key* is a name in normalised spelling. The checkpoint's *preparation* lists the forest's inputs with their levels.
 """
 
 import re

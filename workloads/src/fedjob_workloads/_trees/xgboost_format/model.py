@@ -1,10 +1,8 @@
 """Assemble the JSON file of an XGBoost model from a forest, for ``--format xgboost``.
 
-The format is that of version 3.1, which added the names of categories; older versions ignore those. A *margin* is a
-prediction before the logistic or softmax function: a base value plus one leaf of each tree.
+The format is that of version 3.1, which added the names of categories; older versions ignore those.
 
-A forest has one *output*, or one for each of more than two classes, and each round adds a tree to every output. It has
-no classes if it predicts a number. Its columns and classes are named by *keys*, their normalised spellings.
+A forest has no classes if it predicts a number. Its columns and classes are named by keys.
 """
 
 import json

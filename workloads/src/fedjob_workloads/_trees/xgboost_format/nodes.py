@@ -1,7 +1,7 @@
 """Convert one tree to the arrays of XGBoost's JSON format, each of which has an entry for every node.
 
 XGBoost expects a right child directly after the left one, so the nodes are numbered anew, breadth first. At a split of
-categories, it lists the *codes* that go right, and sends all others left. Its numbers are float32.
+categories, it lists the codes that go right, and sends all others left. Its numbers are float32.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """The data set ``images``: a folder for each class, or a table of files and labels.
 
-This module declares its name and its ``data.parameters``. The examples exist only after the *survey*, in which the
-sites agree on their classes before round 1; `fedjob_client._tables` then provides them. So the loader here only raises.
+This module declares its name and its ``data.parameters``. The examples exist only after the survey, when
+`fedjob_client._tables` provides them. So the loader here only raises.
 """
 
 from typing import Annotated

@@ -4,7 +4,7 @@ The data sets ``texts`` and ``images`` use this. A first pass notes the offset a
 training can read single lines in any order, and notices a changed file. Files in gzip or another encoding, and JSON
 lists, are converted in memory instead.
 
-A *row* is the index of a line among those that are not blank, and a *key* is the normalised name of a column.
+A *row* is the index of a line among those that are not blank.
 """
 
 import codecs

@@ -4,9 +4,9 @@ The layout is ``cat/1.png``, or with a given split ``train/cat/1.png`` and ``tes
 wrong classes, or train on test images, get an error or a warning.
 
 A *top* is a folder directly below the root. Its *word* is its name in lower case, or ``train`` for ``seg_train``, and
-may state a *side*: training, validation or test. A *doubled* top holds only a folder of its own name, as an unpacked
-archive does. ``depth`` is 1 if the classes are within the folders of a split, and otherwise 0. A *key* is a normalised
-name. A `ColumnError` has a message for the site, and one without paths for the job.
+may state a side. A *doubled* top holds only a folder of its own name, as an unpacked archive does. ``depth`` is 1 if
+the classes are within the folders of a split, and otherwise 0. A `ColumnError` has a message for the site, and one
+without paths for the job.
 """
 
 import logging

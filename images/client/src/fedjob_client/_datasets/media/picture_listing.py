@@ -4,8 +4,7 @@
 `checked` decodes a client's images once, so that a damaged file is left out, and fails no round. A file's name may
 identify a patient, so only the site's log has it.
 
-An `Offer` has a site's terms for its data, and ``offer.chosen`` the parameters that the job has set. A *member* is a
-client at such a site. ``group`` is the column of the patient.
+``offer.chosen`` has the parameters that the job has set. ``group`` is the column of the patient.
 """
 
 import logging

@@ -1,9 +1,8 @@
 """One view of a table or a JSONL file that lists images or holds texts.
 
-The readers of both data sets use `Records` to find columns by their *keys*, the normalised names, and to read label,
-patient, user and split. At a site with a policy, its `Offer` hides the columns that are withheld. Errors may reach the
-coordinator, so cells are quoted only in the site's log. A *member* is a client at such a site, and a *grid* is a file's
-raw cells.
+The readers of both data sets use `Records` to find columns by their keys, and to read label, patient, user and split.
+At a site with a policy, its `Offer` hides the columns that are withheld. Errors may reach the coordinator, so cells are
+quoted only in the site's log.
 """
 
 import logging

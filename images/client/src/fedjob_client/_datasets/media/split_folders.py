@@ -2,7 +2,6 @@
 
 Published sets of images often come so. Without this, the listing of an image folder would take the two for classes. A
 *family* is the folders with one stem, and ``steps`` are the components of each file's path.
-A *side* of a split is training, validation or test.
 """
 
 import re

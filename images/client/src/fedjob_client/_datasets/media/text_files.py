@@ -1,9 +1,8 @@
 """Read a file of texts, for training and predictions alike. No error quotes a text.
 
 This is the entry of the data set ``texts``, for JSONL, tables and plain lines. `list_texts` checks every example, and
-returns a `Listing` with labels and hashes; `read_texts` returns the inputs of a prediction. A file's *form* maps roles,
-such as prompt and answer, to its columns. A *member* is a site whose policy limits the columns, through an `Offer`.
-``offer.chosen`` has the parameters that the job has set. A column's *key* is its normalised name.
+returns a `Listing` with labels and hashes; `read_texts` returns the inputs of a prediction. A member's policy limits
+the columns, through an `Offer`. ``offer.chosen`` has the parameters that the job has set.
 """
 
 import logging

@@ -1,8 +1,8 @@
 """Find the columns with the content of a file of texts, and turn their values into examples.
 
-An example of the data set ``texts`` is a plain text, a prompt with its answer, or a chat. A file's *form* maps these
-roles to its columns, such as ``{"prompt": "instruction", "answer": "output"}``. It comes from ``data.parameters``, or
-else from the usual column names. ``keys`` are the normalised names of a file's columns.
+An example of the data set ``texts`` is a plain text, a prompt with its answer, or a chat. A file's form is, for
+example, ``{"prompt": "instruction", "answer": "output"}``. It comes from ``data.parameters``, or else from the usual
+column names.
 """
 
 import json

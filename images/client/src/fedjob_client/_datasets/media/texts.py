@@ -1,7 +1,7 @@
 """The data set ``texts``: JSONL or a table, with plain texts, prompts and answers, or chat messages.
 
-This module declares its name and its ``data.parameters``. The examples exist only after the *survey*, in which the
-sites agree on their classes before round 1; `fedjob_client._tables` then provides them. So the loader here only raises.
+This module declares its name and its ``data.parameters``. The examples exist only after the survey, when
+`fedjob_client._tables` provides them. So the loader here only raises.
 """
 
 from typing import Annotated

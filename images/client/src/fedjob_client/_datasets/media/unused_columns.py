@@ -2,7 +2,6 @@
 
 Most get a note. A column gets a warning if leaving it out probably spoils the result: one that marks test rows, or one
 that belongs to the examples, such as a system prompt. At a site with a policy, only the log has the names.
-A column's *key* is its normalised name, and a *side* of a split is training, validation or test.
 """
 
 import logging

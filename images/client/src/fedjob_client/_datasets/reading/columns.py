@@ -1,10 +1,8 @@
 """Interpret the cells of a column as numbers or as categories.
 
-`Columns.read` is the table reader's last step, from a `Grid` of raw cells to a typed `Column`. It tries numbers first.
-Words become a category, in which ``Male`` and ``male`` have one *key*, unless they look like dates, identifiers or free
-text. Yes and no become 1 and 0. A stray word among numbers is an error that names its line. A *place* is a column's
-position, its *facts* are its metadata, and a *gap* is a missing value. *Levels* are the keys of a category, and *codes*
-give each row's position among the column's distinct texts.
+`Columns.read` is the table reader's last step, from a `Grid` to a typed `Column`. It tries numbers first. Words become
+a category, in which ``Male`` and ``male`` have one key, unless they look like dates, identifiers or free text. Yes and
+no become 1 and 0. A stray word among numbers is an error that names its line.
 """
 
 import re

@@ -3,7 +3,6 @@
 The table reader calls this for columns that a job computes with, as for a follow-up time. A column is read in each
 possible order, and accepted only if all orders that fit every cell agree. So ``13/02/2024`` settles its column, while
 ``01/02/2024`` alone needs a rule in ``recode``. *Serial* dates are numbers that count from a program's epoch.
-A `Grid` is the file's raw cells, a *place* is a column's position, and a *gap* is a missing value.
 """
 
 import datetime as dt

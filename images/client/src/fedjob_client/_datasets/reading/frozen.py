@@ -1,8 +1,8 @@
-"""Store and load a project's *cohort*: its rows and columns, as the site's policy read them at the approval.
+"""Store and load a project's cohort, as the site's policy read it at the approval.
 
 The file is a zip archive of NumPy arrays, with checksums and without compression. Nothing is parsed or guessed again,
-so neither the source nor a later rule of ``recode`` changes a value. A *key* is a column's normalised name. A *mark* is
-a hash of a row of the source, by which a table without ids is compared with its next version.
+so neither the source nor a later rule of ``recode`` changes a value. A *mark* is a hash of a row of the source, by
+which a table without ids is compared with its next version.
 """
 
 import io

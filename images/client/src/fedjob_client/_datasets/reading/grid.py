@@ -1,8 +1,7 @@
 """`Grid`: the cells of a file below its header, before they are interpreted as numbers or categories.
 
 The reader of every format returns a grid, so all later steps are the same for CSV, workbooks and the rest. Columns are
-arrays of pyarrow, addressed by their position, or *place*. A column's *facts* are its metadata, such as its unit and
-value labels. A grid is immutable; `Grid.changed` returns a new one.
+arrays of pyarrow, addressed by their place. A grid is immutable; `Grid.changed` returns a new one.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,10 +1,10 @@
 """Find the line with the names of the columns, in a text file or a sheet that may begin with titles.
 
 Unless ``data.parameters.header`` says where it is, the header is a row that differs from those below it as names differ
-from values, such as words above numbers. Names that the caller *expects* help. The guess is cautious, since column
-names leave the site: a patient's row must not be taken for them.
+from values, such as words above numbers. Names that the caller expects help. The guess is cautious, since column names
+leave the site: a patient's row must not be taken for them.
 
-``gaps`` are the spellings of a missing value, and a *place* is a column's position. Cells are compared in lower case.
+``gaps`` are the spellings of a missing value. Cells are compared in lower case.
 """
 
 import re

@@ -1,11 +1,10 @@
 """Keep jobs from using a site's identifiers, dates and free text.
 
 A job could declare a column of names to be a category, and read the names in the site's summary. So the table reader
-judges such columns here, without the job's settings. Exempt are the *released* columns, which the site's own policy
-names. Without a policy, `Wanted.released` is ``None``, and nothing is checked.
+judges such columns here, without the job's settings. Exempt are the released columns. Without a policy,
+`Wanted.released` is ``None``, and nothing is checked.
 
-A `Grid` is the file's raw cells, and a *place* is a column's position. `Columns` reads them as numbers or categories,
-and infers each column's kind. This module imports pyarrow.
+`Columns` reads the cells as numbers or categories, and infers each column's kind. This module imports pyarrow.
 """
 
 import logging

@@ -1,8 +1,7 @@
-"""The usual spellings of a missing value, or *gap*, and the functions that normalise names and values.
+"""The usual spellings of a missing value, and the functions that normalise names and values.
 
-Sites spell things differently, so the table reader compares *keys*: texts without the differences of letter case,
-blanks and spelling. Those functions are the protocol's. This module must not import NumPy, since the site's policy
-imports it.
+Sites spell things differently, so the table reader compares keys. Those functions are the protocol's. This module must
+not import NumPy, since the site's policy imports it.
 """
 
 from string import ascii_lowercase

@@ -1,8 +1,8 @@
 """Guess whether a column has dates, identifiers or free text, which must not become inputs of a model.
 
-The table reader asks for this *kind* unless the parameters declare one. Values alone do not tell, since in a small
-table measurements differ in every row too. So the column's name counts as well, in English or German. ``different`` is
-the number of distinct values, and ``filled`` that of the cells with a value.
+The table reader asks for this kind unless the parameters declare one. Values alone do not tell, since in a small table
+measurements differ in every row too. So the column's name counts as well, in English or German. ``different`` is the
+number of distinct values, and ``filled`` that of the cells with a value.
 """
 
 import re

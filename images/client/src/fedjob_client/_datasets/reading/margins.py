@@ -4,8 +4,7 @@ Spreadsheets often have these *margins*, and a row of sums would count as an ext
 closing row only if its label, such as ``Mean``, and its numbers both fit the rows above. A row that only seems to be
 one is an error. ``data.parameters.subheader`` and ``footer`` override the guesses.
 
-A `Grid` is the file's raw cells, and a *place* is a column's position. A *figure* is a statistic of a column, such as
-its sum.
+A *figure* is a statistic of a column, such as its sum.
 """
 
 import math

@@ -2,7 +2,7 @@
 
 The table reader tries this on each column. ``1.234,5`` shows its decimal mark, but ``1,234`` does not. Such a cell
 follows the rest of its column, or else of the file; if that leaves it open, the error asks for
-``data.parameters.decimal``. A *gap* is a missing value, and a *place* is a column's position.
+``data.parameters.decimal``.
 """
 
 import re

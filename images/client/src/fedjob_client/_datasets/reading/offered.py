@@ -4,9 +4,7 @@ The policy may state each column's kind, unit and categories: its *terms*. Jobs 
 have been replaced since. So the table reader applies the terms, and refuses a column that contradicts them. The details
 may quote values, so they stay in the site's log.
 
-A `Grid` is the file's raw cells, which `Columns` reads as numbers or categories. A *place* is a column's position, and
-its *title* is the variable label or unit in the file. A column is *released* if the policy declares it to be an
-ordinary one, whatever it looks like. This module imports pyarrow.
+A column's *title* is the variable label or unit in the file. This module imports pyarrow.
 """
 
 import logging

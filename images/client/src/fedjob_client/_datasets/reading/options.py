@@ -2,7 +2,7 @@
 
 `FileFormat` comes from the user's ``data.parameters``, and overrides guesses such as the delimiter. `Wanted` comes from
 the calling code: it says which columns to read and how, and carries the restrictions of a site's policy. It names
-columns by their *keys*, which ignore letter case and blanks. A *gap* is a missing value.
+columns by their keys.
 
 Three fields of `Wanted` sound alike. ``group`` is the manifest's parameter of that name: the column of the patient,
 whose rows are held out together. ``user`` is the column by which the partition ByUser deals rows to clients. ``groups``

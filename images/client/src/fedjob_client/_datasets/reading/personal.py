@@ -3,7 +3,7 @@
 Some show it by their name or their values: names, postcodes, dates of birth (`personal_content`). Others only behave
 like an id (`stand_ins`, `second_ids`). A site withholds such columns when it drafts its offer to a federation, and the
 table reader keeps the clearest cases from jobs (`identifies_patients`). All functions are pure heuristics; the site's
-policy can overrule them. A column's *key* is its normalised name, and a category's *levels* are its distinct values.
+policy can overrule them.
 """
 
 import re

@@ -1,10 +1,9 @@
 """Read a file as a `Table` of typed columns: the entry of the table reader.
 
-The file first becomes a *grid* of raw cells. `interpreted` then applies the rules of ``recode``, finds the patients,
-enforces a site's policy, and reads each column as numbers or categories. `FileFormat` has the user's overrides of the
-guesses, and `Wanted` says which columns the caller needs. A *place* is a column's position, and its *key* is its
-normalised name. ``data.parameters.group`` names the column of the patient's id. *Codes* number a column's distinct
-values, one for each row, and ``notes`` collect the reader's guesses for the user.
+The file first becomes a grid. `interpreted` then applies the rules of ``recode``, finds the patients, enforces a site's
+policy, and reads each column as numbers or categories. `FileFormat` has the user's overrides of the guesses, and
+`Wanted` says which columns the caller needs. ``data.parameters.group`` names the column of the patient's id. ``notes``
+collect the reader's guesses for the user.
 
 pyarrow starts a thread when it is imported, so this module leaves that until after a fork.
 """

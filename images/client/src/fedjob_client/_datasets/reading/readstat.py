@@ -1,8 +1,8 @@
 """Read the files of SPSS, Stata and SAS, with their labels, declared missing codes and dates.
 
 pyreadstat parses the file. The result is a `Grid` of raw cells that still has the codes, such as 1 and 2. Their value
-labels, such as male and female, go into each column's metadata, its *facts*, and are applied later. Dates are
-recognised by their display format, and become ISO 8601 texts.
+labels, such as male and female, go into each column's facts, and are applied later. Dates are recognised by their
+display format, and become ISO 8601 texts.
 """
 
 import io

@@ -2,11 +2,10 @@
 
 ``data.parameters.recode`` lets a site adapt its file to a job without editing it. For example,
 ``weight: {from: wt_lb, missing: [999], factor: 0.4536}`` renames a column, empties a code, and converts the unit. Input
-and result are a `Grid` of raw cells, in which a *place* is a column's position, and *facts* are its metadata. No rule
-can turn an identifier or a date into a usable column.
+and result are a `Grid`. No rule can turn an identifier or a date into a usable column.
 
-*Value labels* are those of SPSS, Stata and SAS, such as "male" for the code 1. Names and values are compared by their
-*keys*, which ignore letter case and blanks. Yes and no have the keys of 1 and 0: `YES` and `NO`.
+Value labels are those of SPSS, Stata and SAS, such as "male" for the code 1. Names and values are compared by their
+keys. Yes and no have the keys of 1 and 0: `YES` and `NO`.
 """
 
 import math

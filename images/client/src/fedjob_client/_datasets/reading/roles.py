@@ -4,9 +4,7 @@ A site's limits count patients, not rows, and a patient's rows must stay on one 
 ``data.parameters.group`` names the id, `patient_keys` reads it. `likely_group` and `likely_split` find such columns
 where the parameters name none, so that the site can point them out.
 
-A `Grid` is the file's raw cells, and a *place* is a column's position. A column's *codes* number its distinct values
-from 0, with -1 for a missing one: ``a, b, a, NA`` has the codes ``0, 1, 0, -1``. This module imports pyarrow, so import
-it only after a fork.
+This module imports pyarrow, so import it only after a fork.
 """
 
 import re

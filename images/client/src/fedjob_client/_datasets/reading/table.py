@@ -1,8 +1,7 @@
 """The result of the table reader: a `Table` of typed columns, in NumPy arrays.
 
 It has one file's own values, before the sites agree on an encoding and a scale. Columns and the values of categories go
-by their *keys*, which ignore letter case and blanks. A *gap* is a missing value. Several fields are set only if the
-caller has asked for them in its `Wanted`.
+by their keys. Several fields are set only if the caller has asked for them in its `Wanted`.
 """
 
 from collections.abc import Callable, Mapping

@@ -4,7 +4,7 @@ The reader asks here when no column has a name such as ``patient_id``: a site's 
 notice repeated visits. One column *fixes* another if rows with the same code nearly always agree in the other.
 
 Hospitals and diagnoses also have codes that fix other columns. A short code therefore counts only if it fixes a
-*trait*: something that belongs to a person, such as the sex. A *place* is a column's position.
+*trait*: something that belongs to a person, such as the sex.
 """
 
 import re

@@ -4,8 +4,8 @@ The library calamine reads the values. A scan of the XML comes first, which chec
 `Markup`: merged cells, hidden rows, and formulas without a saved result. A cell that is merged over several rows counts
 for each. An uncalculated formula is an error only if its column is used.
 
-The scan may remove empty rows and columns. `Markup` has their positions in the file, while a *place* is a column's
-position among those that remain.
+The scan may remove empty rows and columns. `Markup` has their positions in the file, while a place counts only the
+columns that remain.
 """
 
 import datetime as dt

@@ -1,10 +1,10 @@
 """Move the parts of an xlsx workbook to the places at which Excel saves them.
 
-The format lets a program name its parts freely, and connect them by *links*, which it calls relationships. The package
-links to the workbook, and that to its sheets. calamine expects Excel's names.
+The format lets a program name its parts, the files in the archive, freely, and connect them by *links*, which it calls
+relationships. The package links to the workbook, and that to its sheets. calamine expects Excel's names.
 
-An xlsx file is a zip archive, and its *parts* are the files in it. The workbook reader calls this, in memory, for an
-archive without ``xl/workbook.xml``, before it hands it to the library calamine.
+The workbook reader calls this, in memory, for an archive without ``xl/workbook.xml``, before it hands it to the library
+calamine.
 """
 
 import io

@@ -1,14 +1,11 @@
 """Find a site's verdict on a job of its federation: approved, waiting, refused by a rule, or rejected by a person.
 
 The agent asks after each poll of the hub, and so do the commands that list and approve jobs. The verdict follows from
-the policy, the confirmed keys, the stored approvals, and any refusal by the job's *member*, the process that reads the
-rows. The *analysis* is all that the job may ask for; the *mandate* holds the member to it. Nothing here reads a row or
+the policy, the confirmed keys, the stored approvals, and any refusal by the job's member. Nothing here reads a row or
 stores anything, so an answer before the approval cannot depend on a patient.
 
-The *agent* is the site's program that polls the federation's *hub*. A `JobRecord` is all that the site has stored about
-a job, with the hub's latest *notice* of it. *Keys* are the other sites' public keys for secure aggregation. A job of an
-approved *project* needs a researcher's signature in place of its own approval, and a *standing approval* covers
-the repetitions of a job.
+A `JobRecord` has the hub's latest notice. A job of an approved project needs a researcher's signature in place of its
+own approval, and a standing approval covers the repetitions of a job.
 """
 
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,6 @@
 """Unpack the code that a job brings, and describe it on the consent screen, so that a person can read it first.
 
-Nothing is imported or run. The job's *mandate* is the site's record of what the job may do. It names the digest of the
-code's archive, and the job's folder at the site.
+Nothing is imported or run. The job's mandate names the digest of the code's archive, and the job's folder at the site.
 """
 
 import re

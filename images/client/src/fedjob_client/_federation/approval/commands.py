@@ -1,7 +1,7 @@
 """The commands by which a site's people decide on jobs and projects: ``jobs``, ``show``, ``approve``, ``reject``.
 
-They work on the site's state folder. The *agent*, the site's program that polls for jobs, notices each decision there.
-Every start of the client imports this module, so it imports the work only when a command runs.
+They work on the site's state folder. The agent notices each decision there. Every start of the client imports this
+module, so it imports the work only when a command runs.
 """
 
 import json

@@ -1,8 +1,7 @@
 """Write the consent screen: what a job computes, with whom, what leaves the site, and how that is protected.
 
-``fedjob-client show`` and ``approve`` print it for the people who answer for a site's data. The *analysis* is all that
-the job may ask of the site. A *mandate*, the conditions under which it would run here, exists only if the site's policy
-allows the job. No file is read, and the caller removes control characters from the lines.
+``fedjob-client show`` and ``approve`` print it for the people who answer for a site's data. A mandate exists only if
+the site's policy allows the job. No file is read, and the caller removes control characters from the lines.
 
 ``policy_of(config)`` gives the sentences that are particular to a kind of job, such as a study.
 """

@@ -1,12 +1,10 @@
 """The agent's side of approval: store what the federation's hub announces, and say which jobs may run.
 
-After each poll, the agent passes in the hub's *notice* of each job, which has the digest of its *analysis*: all that
-the job may ask for. It gets back the site's decision, and for an approved job the *mandate* under which a client
-process may run it. The hub is not trusted, so a job that is renamed, or announced again after its end, loses its
-approvals. The latter begins a new *run*, with results of its own.
+After each poll, the agent passes in the hub's notice of each job, which has the digest of its analysis. It gets back
+the site's decision, and for an approved job the mandate under which a member may run it. The hub is not trusted, so a
+job that is renamed, or announced again after its end, loses its approvals. The latter begins a new run.
 
-The *agent* is the site's program that polls the hub. A job's *record* is what the site has stored about it. Its
-``clash`` is the id of another job that already has the same folder; such a job is refused.
+A record's ``clash`` is the id of another job that already has the same folder; such a job is refused.
 """
 
 import shutil

@@ -1,6 +1,6 @@
 """Tell a steward what an exception would show of the site's own patients. Nothing is sent or stored.
 
-This module reads the project's *cohort*, its frozen rows, and so imports NumPy.
+This module reads the project's cohort, and so imports NumPy.
 """
 
 from collections.abc import Iterator

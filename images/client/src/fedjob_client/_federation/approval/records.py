@@ -1,10 +1,7 @@
 """Store a federation's jobs at a site: one folder each, with its record, its analyses and its code.
 
-An *analysis* is all that a job may ask of the site, and an approval names its digest. The agent and the commands of
-the site's people are separate processes that share these files, so each change holds a lock. Methods raise
-`SettingsError` if a file cannot be used.
-
-The *hub* announces each job in a *notice*. A job that it announces again after its end begins a new *run*.
+An approval names the digest of an analysis. The agent and the commands of the site's people are separate processes that
+share these files, so each change holds a lock. Methods raise `SettingsError` if a file cannot be used.
 """
 
 from collections.abc import Iterator

@@ -1,13 +1,12 @@
 """A person's side of approval: list, read, approve and reject the jobs of a site's federation.
 
 Each public method serves the ``fedjob-client`` command of its name, returns what that prints, and raises `ClientError`.
-A person approves a job's *analysis*, all that it may ask of the site. The hub could swap that between ``show`` and
-``approve``, so the site remembers what it has shown. The *prospect* is the verdict that a new approval would give. If
-the site's policy allows the job, it has a *mandate*: the conditions under which the job would run, such as its columns.
+A person approves a job's analysis. The hub could swap that between ``show`` and ``approve``, so the site remembers what
+it has shown. The *prospect* is the verdict that a new approval would give. If the site's policy allows the job, it has
+a mandate.
 
-A job's *record* is what the site's *agent* has stored about it, with the hub's latest *notice*. The name of a
-project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`` say which of the two is meant, and
-``standing/ID`` names a *standing approval*, which covers the repetitions of a job.
+The name of a project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`` say which of the two is meant, and
+``standing/ID`` names a standing approval.
 """
 
 import os

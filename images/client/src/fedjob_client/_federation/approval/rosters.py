@@ -1,7 +1,7 @@
-"""Warn on the consent screen of earlier jobs that ran on the same data with another *roster*, or set of sites.
+"""Warn on the consent screen of earlier jobs that ran on the same data with another set of sites.
 
-Secure aggregation hides each site in a total. But the total of A, B, C and D minus that of A, B and C is D's own sum.
-A job's *analysis* is all that it may ask of the site, with the names of its sites and its data.
+Secure aggregation hides each site in a total. But the total of A, B, C and D minus that of A, B and C is D's own sum. A
+job's analysis has the names of its sites and its data.
 """
 
 from collections.abc import Iterator

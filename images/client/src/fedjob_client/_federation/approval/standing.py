@@ -1,8 +1,8 @@
-"""Store a site's *standing approvals*, and find the one that covers a job.
+"""Store a site's standing approvals, and find the one that covers a job.
 
-A standing approval is a person's consent to one job and its repetitions, up to a day and a number of *runs*. It has the
-job's *analysis*, all that the job may ask of the site. A later analysis may differ only in the job's name and id, and
-in an initial model that the site knows from a job under the same approval.
+A standing approval has the analysis of one job, and covers its repetitions up to a day and a number of runs. A later
+analysis may differ only in the job's name and id, and in an initial model that the site knows from a job under the same
+approval.
 
 A covered job gets an ordinary `Approval` in its record, which names the standing one. A run is counted when the hub
 lets that approval's job start. The `Desk` drops a job's approvals when the hub renames or reopens it, so each of these

@@ -1,7 +1,7 @@
 """A person's side of standing approvals: give, list, read and revoke them, and see why one does not cover a job.
 
-A *standing approval* covers a job and its repetitions, up to a day and a number of runs. `Review` calls this module,
-and holds the lock for each change. Functions return lines for the person, and raise `SettingsError`.
+`Review` calls this module, and holds the lock for each change. Functions return lines for the person, and raise
+`SettingsError`.
 """
 
 import secrets

@@ -1,7 +1,7 @@
 """Try a federation's job on the site's rows before its approval, for ``fedjob-client show`` and ``check``.
 
 Only the site's own people see the result: nothing is sent or stored, so the coordinator learns nothing about the rows
-from a job that was never approved. The job's *mandate* has the conditions under which it would run.
+from a job that was never approved.
 """
 
 import os

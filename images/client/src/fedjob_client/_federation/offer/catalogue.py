@@ -1,8 +1,7 @@
-"""Build a site's *offer*: its entry in the federation's catalogue, from which a coordinator drafts and checks jobs.
+"""Build a site's offer for the federation's catalogue, from which a coordinator drafts and checks jobs.
 
 The offer repeats what the policy states, without paths and recoding rules. The site's files add only a rounded number
-of rows, and whether they can be read; a *profile* is the result of reading one. The agent sends the offer to the hub
-whenever the policy or a file changes.
+of rows, and whether they can be read. The agent sends the offer to the hub whenever the policy or a file changes.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """Parse and apply the changes of a site's policy that its owner types as ``KEY=VALUE`` or ``--unset KEY``.
 
 A key is a path with dots, such as ``data.patients.offer."b.m.i".unit``, and a value is YAML. Changes apply to a
-*document*, the parsed YAML of the policy; the caller checks that the result is a valid policy.
+document; the caller checks that the result is a valid policy.
 """
 
 import json

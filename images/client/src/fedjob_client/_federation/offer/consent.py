@@ -1,8 +1,8 @@
 """Tell a site's owner what the coordinator sees of the site's policy, which columns stay hidden, and what to check.
 
 ``fedjob-client join`` prints this before the owner agrees to a policy, and ``fedjob-client offer`` at any time. The
-first section is built from the very *offer* that goes into the catalogue. The others come from *profiles*, which
-summarise the site's files and never leave it.
+first section is built from the very offer that goes into the catalogue. The others come from profiles, which never
+leave the site.
 """
 
 import os

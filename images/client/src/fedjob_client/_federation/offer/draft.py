@@ -1,12 +1,9 @@
 """Draft a strict policy from a site's files, for ``fedjob-client join`` and ``fedjob-client offer --data``.
 
 The draft offers the columns with numbers or categories, and leaves out identifiers, dates and free text. The owner's
-``--set KEY=VALUE`` are *changes*, which win over anything that is drafted. A *document* is a policy's parsed YAML, an
-*entry* is one of its data sets, and a *profile* summarises an entry's file. Nothing is stored here.
+changes win over anything that is drafted. Nothing is stored here.
 
-A change's path is its key in parts, such as ``("data", "patients", "offer", "age")``. An entry's ``offer`` lists the
-columns that jobs may see, and its *roles* are the columns of the patient and of the split. *Examples* are images or
-texts. A *workload* is a built-in kind of job, such as boosted trees.
+An entry's *roles* are the columns of the patient and of the split.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

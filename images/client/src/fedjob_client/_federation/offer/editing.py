@@ -1,11 +1,9 @@
 """Change the policy of a site that has joined a federation, for ``fedjob-client set`` and ``offer --data``.
 
-A *change* is one ``KEY=VALUE`` or ``--unset KEY``. The editor refuses changes that would make every job fail, or that
-offer more than they seem to. It checks them against *profiles*, summaries of the site's files. Then it writes a line
-to the audit log and replaces the file, which the running agent notices.
+The editor refuses changes that would make every job fail, or that offer more than they seem to. It checks them against
+profiles. Then it writes a line to the audit log and replaces the file, which the running agent notices.
 
-A change's path is its key in parts, such as ``("data", "patients", "offer", "age", "unit")``. A data set's ``offer``
-lists the columns that jobs may see. Each may state its ``categories``, and have a *rule* that recodes it.
+Each offered column may state its ``categories``, and have a rule that recodes it.
 """
 
 import errno

@@ -1,7 +1,7 @@
-"""Draft the entries of a site's policy that offer images or texts, its *examples*.
+"""Draft the entries of a site's policy that offer images or texts.
 
 The draft of a policy calls these functions to recognise such files, to list their common classes, and to allow the
-built-in model that fits them. A *document* is the policy's parsed YAML, and a *profile* summarises an entry's files.
+built-in model that fits them.
 """
 
 import os

@@ -1,10 +1,7 @@
-"""Get *profiles* of a site's files: their columns, common values, and signs that a column identifies patients.
+"""Get profiles of a site's files: their columns, common values, and signs that a column identifies patients.
 
 The draft of a policy, its warnings and the catalogue's number of rows come from them. A profile stays at the site. A
 child process reads the files, so that the long-running agent keeps neither rows nor NumPy in memory.
-
-A column's *key* is its normalised name. ``minCell`` is the fewest patients who must share a value before it may be
-named. A policy declares a column *ordinary* by listing it in ``numeric`` or ``categorical``, or as the outcome.
 """
 
 from collections.abc import Iterable

@@ -1,12 +1,10 @@
 """The child process that reads a site's files for its agent: queries on standard input, profiles on standard output.
 
-A *profile* summarises a file for the draft of a policy and for its warnings, and stays at the site. Its main task is to
-notice columns that identify patients, and to count values by patients instead of rows. A *grid* is a table's cells as
-text, a *place* is a column's position, and a *declared* column is one that the policy names as ordinary.
+A profile serves the draft of a policy and its warnings. The main task is to notice columns that identify patients, and
+to count values by patients instead of rows. A *declared* column is one that the policy names as ordinary.
 
-A column's *key* is its normalised name, and its *terms* are the kind, unit and categories that the policy states.
-``group`` is the column of the patient's id, and a *stand-in* is a column that behaves like one. ``min_cell`` is the
-fewest patients who must share a value before it may be named. *Examples* are images or texts.
+A column's *terms* are the kind, unit and categories that the policy states. ``group`` is the column of the patient's
+id, and a *stand-in* is a column that behaves like one.
 """
 
 import re

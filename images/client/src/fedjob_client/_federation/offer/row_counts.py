@@ -3,8 +3,7 @@
 Rounding alone would show the one row that crosses a boundary: 224 rows give 200, and 226 give 250. So the site
 remembers the exact number behind the published one, and keeps it until the rows differ from it by half a step.
 
-A *step* is the multiple to which a number is rounded. A *profile* is the summary of a data set's file, and ``minCell``
-the smallest group of patients that the site's policy lets a job see.
+A *step* is the multiple to which a number is rounded.
 """
 
 import logging

@@ -1,10 +1,10 @@
 """Warn a site's owner of whatever would make a job's result wrong, or make the site refuse it.
 
 The commands that draft, show or change a policy print these lines, and they stay at the site. Each warning compares an
-entry of the policy with the *profile*, or summary, of its file, and ends with the setting that helps.
+entry of the policy with the profile of its file, and ends with the setting that helps.
 
-An entry's ``offer`` lists the columns that jobs may see, and its ``model_extra`` has the parameters for reading its
-file. *Examples* are images or texts. A profile's ``patients`` is set only if some patient has several rows.
+An entry's ``model_extra`` has the parameters for reading its file. A profile's ``patients`` is set only if some patient
+has several rows.
 """
 
 import shlex

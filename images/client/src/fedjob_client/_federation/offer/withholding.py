@@ -1,7 +1,7 @@
 """Keep values that identify patients out of a federation's catalogue, even if the site's policy lists them.
 
-An owner may list ids as categories by mistake. So before the site's *offer* is published, each listed value is compared
-with the *profile*, or summary, of its file. The owner is warned of whatever is left out. No file is read here.
+An owner may list ids as categories by mistake. So before the site's offer is published, each listed value is compared
+with the profile of its file. The owner is warned of whatever is left out. No file is read here.
 """
 
 from collections.abc import Iterator, Mapping

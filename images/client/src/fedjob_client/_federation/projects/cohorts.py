@@ -1,4 +1,4 @@
-"""Read the state of a project's *cohort*, its frozen rows, and of its *history*, the record of its analyses.
+"""Read the state of a project's cohort, and of its *history*, the record of its analyses.
 
 Either can pause the project: the cohort if a patient's withdrawal cannot be hidden, and the history if earlier analyses
 no longer pass on the remaining rows. No row is read here. Functions raise `RefusedError` if a file is damaged.

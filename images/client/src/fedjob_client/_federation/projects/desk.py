@@ -1,6 +1,6 @@
 """The agent's side of projects: store what the hub announces, and say what the site answers.
 
-A hub's *notice* can narrow a project without anyone's approval, by ending it or by removing a researcher. The site
+A hub's notice can narrow a project without anyone's approval, by ending it or by removing a researcher. The site
 remembers both, so a later notice cannot take them back. Everything here blocks on files.
 """
 

@@ -1,8 +1,8 @@
 """Decide whether an approved project covers a job, by the *request* that one of its researchers has signed.
 
 The hub is not trusted here. The keys come from the document that a person has approved, and the signature covers the
-job's *analysis*, all that it may ask of the site. A request serves one job, on one version of the cohort. The site's
-policy applies afterwards, as to any job. No row is read.
+job's analysis. A request serves one job, on one version of the cohort. The site's policy applies afterwards, as to any
+job. No row is read.
 """
 
 from datetime import UTC, datetime, timedelta

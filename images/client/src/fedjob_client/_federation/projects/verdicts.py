@@ -1,6 +1,6 @@
 """Find a site's verdict on a project: waiting for a person, approved, refused by a rule, or rejected.
 
-The verdict follows from the project's *record* and the site's policy. No row is read, and only a person approves.
+The verdict follows from the project's record and the site's policy. No row is read, and only a person approves.
 Researchers read the messages, so these have neither counts nor paths.
 """
 

@@ -1,7 +1,4 @@
-"""Write the systemd unit that keeps a site's agent running, for ``fedjob-client service``.
-
-The *agent* connects a site to its federation, and starts a process, a *member*, for each job that the site approves.
-"""
+"""Write the systemd unit that keeps a site's agent running, for ``fedjob-client service``."""
 
 import re
 from collections.abc import Mapping

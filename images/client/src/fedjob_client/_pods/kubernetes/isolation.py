@@ -1,8 +1,8 @@
 """Find out whether a training pod is cut off from the network, before the job's image starts in it.
 
-Some clusters ignore NetworkPolicies, and others apply them a moment after a pod has started. So the pod's *probe* tries
-to reach the site's *listener*. A listener that is down proves nothing, so the member reaches the same process before
-and afterwards. The probe cannot see a second policy that opens other addresses, so the policies are read as well.
+Some clusters ignore NetworkPolicies, and others apply them a moment after a pod has started. So the pod's probe tries
+to reach the site's listener. A listener that is down proves nothing, so the member reaches the same process before and
+afterwards. The probe cannot see a second policy that opens other addresses, so the policies are read as well.
 """
 
 import socket

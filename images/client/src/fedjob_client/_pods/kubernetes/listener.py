@@ -1,4 +1,4 @@
-"""The *listener*: a program in a pod of its own, which a training pod must not be able to reach.
+"""The listener: a program in a pod of its own, which a training pod must not be able to reach.
 
 It tells each caller a random word that stands for this process, and reads nothing. It runs all the time, so it imports
 next to nothing.

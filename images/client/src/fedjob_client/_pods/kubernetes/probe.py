@@ -1,4 +1,4 @@
-"""The *probe*: the first container of a training pod, from the agent's image. The job's image starts only after it.
+"""The probe of a training pod, from the agent's image. The job's image starts only after it.
 
 It tries the connections that the member asks for, and exits with 0 only when the member says so. `isolation` has the
 member's part.

@@ -1,10 +1,10 @@
 """Hold back every sum of a project's job until the sites have accepted it, whatever the hub asks for.
 
-The *screening* comes first. Once it has accepted the analysis, the survey may be computed. The survey's roster shows
-that all sites have the same verdict, so the site commits it then, before the first masked figure leaves. Only after
-that does it take other tasks. A project of fewer than three sites has no screening, so each site judges it alone.
+The screening comes first. Once it has accepted the analysis, the survey may be computed. The survey's roster shows that
+all sites have the same verdict, so the site commits it then, before the first masked figure leaves. Only after that
+does it take other tasks. A project of fewer than three sites has no screening, so each site judges it alone.
 
-In either case, nothing leaves once the *cohort*, the project's frozen table, has changed.
+In either case, nothing leaves once the cohort has changed.
 """
 
 from pathlib import Path

@@ -1,8 +1,7 @@
-"""Answer the *screening* of one analysis, in which the sites of a project decide together whether it may run.
+"""Answer the screening of one analysis.
 
-The site first tells its *terms*. The hub returns the strictest of all sites, and then the totals of each secure sum;
-together they are the *transcript*. From it, every site derives the same verdict, and the same next *ledger*: the list
-of the expressions that the project has summed. The *clearance* of an accepted analysis says which figures may leave.
+The site first tells its terms. The hub returns the strictest of all sites, and then the totals of each secure sum;
+together they are the *transcript*. From it, every site derives the same verdict, and the same next ledger.
 
 After a crash, the hub asks everything again, and a sum must get the same input as before. Other jobs may have changed
 the site's histories by then. So all that the answers depend on is in a file of the job before it is first used.

@@ -17,5 +17,6 @@ Start with `judge`, which has the steps from an analysis to its verdict. `ledger
 `refresh` keeps new patients out of an analysis that does not pass with them. `own_groups` informs a steward.
 `alone` has the rules of a project whose sites are too few to count together.
 
-These modules do no I/O, and know no formulas.
+Matrices have the shape (rows, columns), and a row's *owner* is the number of its patient. An *epoch* numbers the
+readings of the sites' tables. These modules do no I/O, and know no formulas.
 """

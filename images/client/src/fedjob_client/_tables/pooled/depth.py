@@ -9,8 +9,8 @@ patient of each witness remains. The *depth* is a number of witnesses that share
 
 A woman and a man are a witness for ``women``, since no multiple of ``everyone`` fits both. So its depth is 2.
 
-Each witness is verified by `are_new`. The rest of this module only looks for them, and a poor search only refuses
-more. Matrices are scaled, and have the shape (rows, columns). A row's *owner* is the number of its patient.
+Each witness is verified by `are_new`. The rest of this module only looks for them, and a poor search only refuses more.
+Matrices are scaled.
 """
 
 from typing import Final

@@ -3,8 +3,7 @@
 This is the test for sums that one site gives alone. Some patients can be isolated exactly if deleting them lowers the
 rank of the matrix. Their leverages then add up to at least 1, which rules out most sets without trying them.
 
-Unlike `strict.leverage`, the search misses no set. Matrices are scaled, and have the shape (rows, columns). A row's
-*owner* is the number of its patient.
+Unlike `strict.leverage`, the search misses no set. Matrices are scaled.
 """
 
 from typing import Final

@@ -1,7 +1,7 @@
-"""The *ledger*: the columns over which a project has summed. It is the same at all sites, and has no patient's data.
+"""The ledger: the columns over which a project has summed. It is the same at all sites, and has no patient's data.
 
-A *column* has a number for each row of a cohort, and is a product of *parts*. The age of women has two parts: the
-level "female" of ``sex``, and the value of ``age``. An *epoch* numbers the readings of the sites' tables.
+A column has a number for each row of a cohort, and is a product of *parts*. The age of women has two parts: the level
+"female" of ``sex``, and the value of ``age``.
 
 This module must not import NumPy, since a site's agent stores the ledger.
 """

@@ -1,7 +1,7 @@
 """Keep the patients whom a refresh has added out of each analysis that does not pass with them.
 
 The same analysis before and after a refresh differs by the new patients, so these have to meet the rule by themselves.
-If they are too few, the analysis may still run on the rows of an earlier *epoch*, as if that were its subset. The sites
+If they are too few, the analysis may still run on the rows of an earlier epoch, as if that were its subset. The sites
 judge both samples in the same exchanges, and take all rows if they can.
 """
 

@@ -1,7 +1,7 @@
 """The inputs of the pooled rules: a site's rows, its limits, and the columns over which an analysis would sum.
 
-A workload subclasses `Analysis` to list its columns. A *column* is a product of parts, as `ledger` describes.
-An analysis may have several *models*, each with its own rows. They share one route and one verdict.
+A workload subclasses `Analysis` to list its columns. An analysis may have several *models*, each with its own rows.
+They share one route and one verdict.
 """
 
 from abc import ABC, abstractmethod

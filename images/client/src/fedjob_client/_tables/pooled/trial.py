@@ -1,6 +1,6 @@
 """One site's notes on a list of new columns, while the sites count them together.
 
-With the *depths* of a column at all sites (see `depth`), and the limit k:
+With the depths of a column at all sites (see `depth`), and the limit k:
 
     total minus own is at least k, at every site     it has *passed*
     the total is 0                                   it is *cleared* only if it is explained (see `explanation`)

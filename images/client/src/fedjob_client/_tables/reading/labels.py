@@ -1,8 +1,7 @@
 """Select the rows of a table that have an outcome, and check that the job's model allows their values.
 
-`SiteTable` calls this for each file, before it holds rows out. The table's `Design` names the label, and for a
-survival model the time; the label is then the event. The checks raise `ColumnError`.
-The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no.
+`SiteTable` calls this for each file, before it holds rows out. The table's `Design` names the label, and for a survival
+model the time; the label is then the event. The checks raise `ColumnError`.
 """
 
 from dataclasses import replace

@@ -1,9 +1,8 @@
 """Read a site's file for a job, and find its label.
 
-`SiteTable` calls this once for each file. The result is the table and its `Design`: the label, the kind of outcome,
-and the other settings in which all sites must agree. A `Wanted` tells the reader of files which columns to read, and
-in which kind. At a site, an `Offer` narrows that to the columns that the site's policy lets a job see. A *key* is the
-normalised name of a column or of a value.
+`SiteTable` calls this once for each file. The result is the table and its `Design`: the label, the kind of outcome, and
+the other settings in which all sites must agree. A `Wanted` tells the reader of files which columns to read, and in
+which kind. At a site, an `Offer` narrows that to the columns that the site's policy lets a job see.
 """
 
 from dataclasses import dataclass, replace

@@ -8,5 +8,6 @@ They answer two attacks by a server that chooses its jobs:
 - *Isolation*: a weighted sum of columns is zero in all but a few rows. `leverage` measures that, and `examples`
   refuses it.
 
-This folder may import the data sets and the site's table. Start with `history`.
+A row is recognised by its *token*, a hash of some of its columns under the site's secret key. This folder may import
+the data sets and the site's table. Start with `history`.
 """

@@ -4,10 +4,9 @@ If one job sums over 200 patients and the next over 199 of them, a subtraction g
 the site's client sends anything, it compares the job's sets of rows with all earlier ones, and stores them.
 
 The history is an SQLite file in the site's state folder; SQLite provides the lock and the commit. It holds no cell of
-the data. A row is a *token*, a hash of some of its columns under the site's secret key. The table ``files`` has the
-tokens of each version of a file. ``jobs`` has the ``kinds`` of a job's sets, and as ``members`` one bit for each token
-and set; in memory, that is a `Usage`. A job has several entries, with tokens from different lists of columns, so that
-its rows are still recognised after a new export has changed one column.
+the data. The table ``files`` has the tokens of each version of a file. ``jobs`` has the ``kinds`` of a job's sets, and
+as ``members`` one bit for each token and set; in memory, that is a `Usage`. A job has several entries, with tokens from
+different lists of columns, so that its rows are still recognised after a new export has changed one column.
 
 A project of three or more sites judges its own analyses by their pooled numbers of patients. They are in
 ``project_jobs``. Nothing else may share patients and columns with such a project, whichever comes first, unless the

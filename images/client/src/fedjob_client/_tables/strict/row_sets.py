@@ -2,7 +2,7 @@
 
 A strict site refuses a job if one of its sets differs from an earlier job's by a few patients, since a subtraction
 would show these. Equal sets are harmless. The file may have been sorted or exported anew in between, so a row is
-identified by a *token*, a keyed hash of its content. This module does no I/O.
+identified by a token. This module does no I/O.
 """
 
 import hashlib

@@ -4,8 +4,7 @@ The site's client does this once for each job, for two purposes. It checks that 
 exist, so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site recognises
 the rows of earlier jobs. The codes stay at the site.
 
-A *key* is a column's normalised name. The policy's *terms* say which columns are *offered* to jobs, and which are
-*withheld* by its ``ignore``. A *grid* has a file's cells before they are parsed.
+The policy's *terms* say which columns are *offered* to jobs, and which are *withheld* by its ``ignore``.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,9 +1,8 @@
 """The base class of deliveries, which hold the answers of a process's clients to one task, and send them.
 
-The task's runner calls `Delivery.direct` for each request of the operator. It then computes the *missing* clients,
-passes each result to `add` or `fail`, and calls `send` or `report` when a message is due. A client is *settled* once
-the recipient, the aggregator or the operator, has its answer or its failure. Dicts without values serve as ordered
-sets.
+The task's runner calls `Delivery.direct` for each request of the operator. It then computes the missing clients, passes
+each result to `add` or `fail`, and calls `send` or `report` when a message is due. Dicts without values serve as
+ordered sets.
 """
 
 import asyncio

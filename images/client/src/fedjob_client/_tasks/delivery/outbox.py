@@ -1,7 +1,7 @@
 """The results of some clients in one round: which are missing, which wait for their upload, which are delivered.
 
-The delivery of a round keeps its books here. An update goes to the aggregator as a *single*, or within the *partial
-sum* of several clients. A sum is *open* while it takes updates, and *sealed* once its upload has begun.
+The delivery of a round keeps its books here. An update goes to the aggregator as a *single*, or within the partial sum
+of several clients.
 
 No I/O and no clock. Delivered results are kept for another attempt: all partial sums as one, and single updates within
 a budget. A client whose result is gone, or cannot be taken out of a sum, trains again and gets the same bits.

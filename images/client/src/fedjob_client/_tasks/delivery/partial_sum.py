@@ -1,8 +1,8 @@
 """Add up the updates of a host's clients as the aggregator would, so that one upload replaces many.
 
-A *host* is a process with many clients. Each update is clipped, rounded to integers and multiplied by its weight, as
-the aggregator's `SumRule` says. Sums of integers do not depend on their grouping, so the model is the same as with
-single uploads. The upload has the sums as 64-bit integers, followed by JSON with an *entry* for each client.
+Each update is clipped, rounded to integers and multiplied by its weight, as the aggregator's `SumRule` says. Sums of
+integers do not depend on their grouping, so the model is the same as with single uploads. The upload has the sums as
+64-bit integers, followed by JSON with an *entry* for each client.
 """
 
 from collections.abc import Mapping

@@ -1,10 +1,9 @@
 """Deliver the answers to a statistic in the responses to the operator's polls.
 
-A *statistic* is a question between rounds, such as the survey of tables or an evaluation. Its answers are small, and
-the operator decides on them, so nothing is uploaded: `send` and `report` only keep them ready for `response`.
+The answers are small, and the operator decides on them, so nothing is uploaded: `send` and `report` only keep them
+ready for `response`.
 
-A client's *contribution* has its answer in named parts. The client is *missing* until that is computed, and *unsettled*
-until it is ready for the operator. ``due_at`` is the time of the next `send`: 0 for at once, infinity for not yet.
+A client's *contribution* has its answer in named parts. The client is unsettled until that is ready for the operator.
 """
 
 import math

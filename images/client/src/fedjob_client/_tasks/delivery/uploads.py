@@ -1,11 +1,10 @@
 """Deliver the updates of a round to the aggregator: one by one, or as partial sums.
 
 The runner of the round passes each client's update to ``add``, and calls ``send`` at the time ``due_at``.
-`SingleUploads` makes a request for each update. A *host*, which trains many clients in one process, uses `PartialSums`:
-it adds updates up exactly, and uploads their sum every few seconds.
+`SingleUploads` makes a request for each update. A host uses `PartialSums`: it adds updates up exactly, and uploads
+their sum every few seconds.
 
-The *outbox* holds the updates. A client is *missing* there until it has trained, and *settled* once the aggregator has
-its result. A sum is *open* while it takes updates, and *sealed* once its upload has begun. ``due_at`` is 0 for at once.
+The outbox holds the updates.
 """
 
 import math

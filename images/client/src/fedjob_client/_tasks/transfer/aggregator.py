@@ -1,8 +1,7 @@
 """Fetch models, verified by their digest, and send updates and failure reports.
 
 `Transfer` has a method for each route of the aggregator that a client calls. As a rule, the runner of a task decides
-about retries, from `TransferError.retryable`. The argument ``about`` describes a message for the audit log of a
-*member*, which is a client at a site. A *party* is a client's process in a secure sum, or in the queries of a round.
+about retries, from `TransferError.retryable`. The argument ``about`` describes a message for the audit log of a member.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Send requests to the server. All pass `Connection`, where a member writes the lines of its audit log.
 
-A *member* is a client at a site. Its *roots* are the URLs of its server, and replace the host of every URL in a task,
-so a task cannot direct its data elsewhere. Each line is written before its message is sent. If that fails, nothing is.
+A member's *roots* are the URLs of its server, and replace the host of every URL in a task, so a task cannot direct its
+data elsewhere. Each line is written before its message is sent. If that fails, nothing is.
 """
 
 import asyncio

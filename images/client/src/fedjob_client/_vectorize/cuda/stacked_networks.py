@@ -1,7 +1,7 @@
 """Train the perceptrons of many clients at once on a GPU with PyTorch, for ``training.vectorize``.
 
 The arithmetic is inherited from the CPU's class; this subclass only moves the arrays. Examples are copied to the GPU
-one *chunk* of steps at a time, and the metrics are read once for each chunk.
+one chunk at a time, and the metrics are read once for each chunk.
 """
 
 from collections.abc import Callable

@@ -3,11 +3,9 @@
 A block reads only its client's rows, in a fixed order. As in `fedjob_client._cuda.gradient`, scores and products are
 float32, sums over rows float64, and the optimizers run on the CPU.
 
-This serves ``training.vectorize``, where a *group* is the clients that train at once, and a *lane* is a client's
-position among them. The kernel's ``x`` has the shape ``(steps, lanes, rows, features)``.
-A lane's ``params`` are its weights ``(features, classes)``, flattened, and then its intercepts. Its ``totals`` have the
-gradient in the same order, followed by the sum of the losses and the number of correct answers. A *chunk* holds the
-batches of some consecutive steps.
+This serves ``training.vectorize``. The kernel's ``x`` has the shape ``(steps, lanes, rows, features)``. A lane's
+``params`` are its weights ``(features, classes)``, flattened, and then its intercepts. Its ``totals`` have the gradient
+in the same order, followed by the sum of the losses and the number of correct answers.
 """
 
 # ruff: noqa: ANN001, ANN202 - Numba infers the types of kernels

@@ -1,9 +1,8 @@
 """Train many clients of a built-in regression or perceptron at once, for ``training.vectorize``.
 
 In each round, the task runner calls `DenseGroup.lane` for every client, which collects its examples and settings in a
-*lane*. `DenseGroup.train` then stacks the lanes whose batches have the same length, and runs one gradient descent over
+lane. `DenseGroup.train` then stacks the lanes whose batches have the same length, and runs one gradient descent over
 each stack. A client with very large batches gains nothing from that, and trains alone.
-A *chunk* holds the batches of some consecutive steps of a stack, and a *correction* is added to each gradient.
 """
 
 from collections.abc import Sequence

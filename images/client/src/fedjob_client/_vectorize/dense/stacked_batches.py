@@ -1,9 +1,8 @@
 """Lay the mini-batches of several clients side by side, so that a built-in model can train them all at once.
 
-Each client gets the same rows, in order, as it would get alone. A `BatchPlan` describes one client's training, and
-a `Chunk` holds some consecutive steps of all clients; a client's position in it is its *lane*. Short batches are padded
-with rows of weight 0. For example, 5 examples in batches of 4 give two steps, with the weights ``[1, 1, 1, 1]`` and
-``[1, 0, 0, 0]``.
+Each client gets the same rows, in order, as it would get alone. A `BatchPlan` describes one client's training, and a
+`Chunk` holds some consecutive steps of all clients. Short batches are padded with rows of weight 0. For example, 5
+examples in batches of 4 give two steps, with the weights ``[1, 1, 1, 1]`` and ``[1, 0, 0, 0]``.
 """
 
 from collections.abc import Iterator, Sequence

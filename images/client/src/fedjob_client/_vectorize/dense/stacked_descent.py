@@ -5,8 +5,8 @@ the optimizers uses only what NumPy and PyTorch have in common.
 
 With ``training.vectorize``, each copy belongs to one client. Parameters, gradients and the optimizer's moments are
 arrays ``(copies, parameters)``; the weights of a layer are a view ``(copies, inputs, outputs)`` of them. The copies
-with the most steps come first, so those that are still *active* in a step are a prefix. A *chunk* holds the padded
-batches of some consecutive steps, with the axes ``(steps, copies, rows)``.
+with the most steps come first, so those that are still *active* in a step are a prefix. A chunk has the axes
+``(steps, copies, rows)``.
 """
 
 from collections.abc import Callable, Mapping, Sequence

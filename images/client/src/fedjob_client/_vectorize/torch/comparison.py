@@ -6,9 +6,6 @@ constants, which neither it nor a walk through the code can see.
 This is the safety net of ``training.vectorize``, which records one step of a PyTorch trainer and replays it. It checks
 the first batches before any training, and a sample of the later ones. One difference refuses vectorizing for all
 clients of the process.
-
-The model's tensors are known by numbers, their *slots*. A `Reach` describes the state that the trainer's code can read,
-and a *shelf* of the `Library` caches the recordings for one such state, by the shape of the batch.
 """
 
 import math

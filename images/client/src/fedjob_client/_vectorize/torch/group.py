@@ -1,16 +1,15 @@
 """Train the clients of a `TorchTrainer` together in one round: the entry of ``training.vectorize`` for PyTorch.
 
 The task runner calls `TorchGroup.lane` for each client, which lists its steps as recorded operations with their inputs.
-`TorchGroup.train` then replays the steps of up to 32 clients at once; such a step is *wide*. A client with a large
-model, or with batches of varying shapes, gains nothing from that, and trains alone within `lane`.
+`TorchGroup.train` then replays the steps of up to 32 clients at once. A client with a large model, or with batches of
+varying shapes, gains nothing from that, and trains alone within `lane`.
 
-Each tensor of the model is kept as a flat *block*, known by a number, its *slot*. A *correction* is a term that an
-algorithm such as Scaffold adds to every gradient. A step is a `Batch`, which is a forward and a backward pass, or a
-`Flush`, which applies the gradients that several batches have accumulated.
+A step is a `Batch`, which is a forward and a backward pass, or a `Flush`, which applies the gradients that several
+batches have accumulated.
 
-The *library* caches the recordings of one class of trainer across rounds. It is *trusted* until a replay is found to
-differ from the trainer's own code; from then on, all clients are refused. A trainer's *reach* is the state that its
-code can read. `named` turns errors of the GPU's driver into ours, with its argument at the start of the message.
+The library caches the recordings of one class of trainer across rounds. It is *trusted* until a replay is found to
+differ from the trainer's own code; from then on, all clients are refused. `named` turns errors of the GPU's driver into
+ours, with its argument at the start of the message.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

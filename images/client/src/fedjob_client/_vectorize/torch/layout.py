@@ -1,8 +1,7 @@
 """Map the tensors of the job's model to flat, numbered blocks of memory, and trained blocks back to updates.
 
-``training.vectorize`` replays recorded PyTorch operations on such *blocks*, not on a module. A block's number is its
-*slot*, and a `Ref` gives the shape and strides of the tensor in it. The layout is made once in a round, and holds for
-the modules of all clients.
+``training.vectorize`` replays recorded PyTorch operations on such blocks, not on a module. The layout is made once in a
+round, and holds for the modules of all clients.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,8 +1,8 @@
 """SGD, Adam and AdamW for the models of many clients at once, with the formulas of ``torch.optim``.
 
-``training.vectorize`` uses this in place of one optimizer for each client. Each tensor of the model is a *block*
-``(clients, elements)``, known by a number, its *slot*; a client's row is its *lane*. The steps include FedProx's term,
-an algorithm's correction such as Scaffold's, gradient accumulation and clipping.
+``training.vectorize`` uses this in place of one optimizer for each client. Each tensor of the model is a block
+``(clients, elements)``, with a row for each lane. The steps include FedProx's term, an algorithm's correction such as
+Scaffold's, gradient accumulation and clipping.
 """
 
 from collections.abc import Mapping, Sequence

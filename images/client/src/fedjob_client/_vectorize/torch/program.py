@@ -1,8 +1,7 @@
 """The data types of a recorded PyTorch training step, which ``training.vectorize`` replays for many clients.
 
-A `Program` leads from a model and a batch to gradients and metrics. Its operations work on *blocks* of memory, each
-known by a number, its *slot*. For example, ``x @ w.T`` is one `Call` of ``mm``, whose second `Ref` points to the block
-of ``w`` with swapped strides; the transposition needs no operation.
+A `Program` leads from a model and a batch to gradients and metrics. For example, ``x @ w.T`` is one `Call` of ``mm``,
+whose second `Ref` points to the block of ``w`` with swapped strides; the transposition needs no operation.
 """
 
 import math

@@ -5,8 +5,7 @@ clients. Each tensor's memory becomes a numbered `Block`. Random numbers become 
 its own seed. A replay cannot follow code that branches on a value of the batch or the model, as with
 ``if loss.item() > 1``, so such code is refused.
 
-A block's number is its *slot*, and a `Ref` locates a tensor in a block. *Constants* are the trainer's tensors besides
-model and batch, such as class weights. *Literals* are those that the step creates from Python values.
+*Literals* are the tensors that the step creates from Python values.
 """
 
 from collections import defaultdict

@@ -1,12 +1,10 @@
 """Record one training step of a `TorchTrainer`, and cache the recordings, for ``training.vectorize``.
 
 A recording holds the operations of ``forward``, ``loss``, the backward pass and ``metrics`` for one shape of batch. It
-may serve another client only if that trainer has an equal `Reach`: a description of all that the user's code can read.
-The `Library` keeps one *shelf* of recordings for each such description. Code with side effects that a replay would
-lose, such as drawing from NumPy, is refused here.
+may serve another client only if that trainer has an equal `Reach`. Code with side effects that a replay would lose,
+such as drawing from NumPy, is refused here.
 
-The operations form a `Program`. They work on *blocks* of memory, each known by a number, its *slot*: first the model's
-tensors, then the batch's. *Constants* are the other tensors that a step reads, such as class weights.
+The operations form a `Program`. Its slots are first the model's tensors, then the batch's.
 """
 
 import random

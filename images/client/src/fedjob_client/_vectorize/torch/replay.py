@@ -1,9 +1,8 @@
 """Run a recorded PyTorch training step again, without modules or autograd, for ``training.vectorize``.
 
-The recording is a `Program`: operations on *blocks* of memory, each known by a number, its *slot*. A tensor is a
-*window* on a block, described by a `Ref`. `Replay` compiles the program into instructions that fetch their arguments
-quickly, and free each block after its last use. A *wide* replay computes `WIDTH` clients at once, with the clients as
-the first axis of every block.
+The recording is a `Program`. A tensor is a *window* on a block, described by a `Ref`. `Replay` compiles the program
+into instructions that fetch their arguments quickly, and free each block after its last use. A wide replay computes
+`WIDTH` clients at once.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,8 +1,8 @@
 """Choose which replayed training steps are checked against a real step of the user's PyTorch trainer.
 
-``training.vectorize`` records a step as a *program*, and replays it for other batches and clients. Checking every
-replay would be slower than the ordinary loop. So these are checked: the first uses of each program, one batch of each
-new client and round, and a small random share of the rest.
+``training.vectorize`` records a step as a program, and replays it for other batches and clients. Checking every replay
+would be slower than the ordinary loop. So these are checked: the first uses of each program, one batch of each new
+client and round, and a small random share of the rest.
 """
 
 import random

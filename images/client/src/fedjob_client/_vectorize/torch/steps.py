@@ -4,10 +4,6 @@
 the operations for each batch, and draws the random numbers, such as dropout masks, in the order of the real loop. The
 steps then need no more of the user's code, and can be replayed later with those of other clients. Keep the control flow
 in step with `TorchTrainer.fit`.
-
-The recorded operations are a `Program`. A `Reach` describes the state that the trainer's code can read, including its
-*constants*: tensors such as class weights. A *shelf* caches the recordings for one such state. A *slot* is the number
-of a tensor of the model.
 """
 
 from collections.abc import Iterator

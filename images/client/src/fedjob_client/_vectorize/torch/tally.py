@@ -1,7 +1,7 @@
 """Average the metrics of replayed PyTorch steps by client and epoch, for ``training.vectorize``.
 
-A replay gives each metric as a tensor, with one value for each *lane*, that is, each client that trains in it. Reading
-a tensor makes a GPU wait, so the tensors of many steps are collected, and then read together.
+A replay gives each metric as a tensor, with one value for each lane. Reading a tensor makes a GPU wait, so the tensors
+of many steps are collected, and then read together.
 """
 
 from collections import defaultdict

@@ -1,11 +1,10 @@
 """Train PyTorch clients by replaying their recorded steps: one client alone, or several in lockstep.
 
-This is the inner loop of ``training.vectorize``. Each client, or *lane*, has a queue of steps. In every iteration, the
-lanes whose next steps have the same recording take them in one *wide* replay. A lane with an unusual batch, such as a
-short last one, takes it alone.
+This is the inner loop of ``training.vectorize``. Each lane has a queue of steps. In every iteration, the lanes whose
+next steps have the same recording take them in one wide replay. A lane with an unusual batch, such as a short last one,
+takes it alone.
 
-A step is a `Batch`, or with gradient accumulation a `Flush`, which applies the summed gradients. A *correction* is a
-term that an algorithm such as Scaffold adds to every gradient.
+A step is a `Batch`, or with gradient accumulation a `Flush`, which applies the summed gradients.
 """
 
 from collections import defaultdict, deque

@@ -1,11 +1,10 @@
 """Run one recorded operation for `WIDTH` clients, so that the bits of each depend on no other.
 
-Every tensor has the clients as its first axis, with the largest stride; a client's position there is its *lane*. An
-operation runs for all at once only if a trial shows that each lane gives the same bits, and otherwise lane by lane.
+Every tensor has the clients as its first axis, with the largest stride. An operation runs for all at once only if a
+trial shows that each lane gives the same bits, and otherwise lane by lane.
 
 ``training.vectorize`` asks here for the *rule* of each operation in a recorded PyTorch step: a function that does the
-same for all clients. A rule of ours is tried first, such as ``bmm`` for ``mm``, and then ``torch.vmap``. A `Ref`
-describes one client's tensor as a view of a numbered block of memory.
+same for all clients. A rule of ours is tried first, such as ``bmm`` for ``mm``, and then ``torch.vmap``.
 """
 
 import warnings

@@ -1,8 +1,8 @@
 """Join the process group, compute a part of the gradient, and receive the new weights. Every rank runs this.
 
-A *rank* is one of the processes, one for each GPU, that train a single client. `joined` connects them through
-``torch.distributed``. `Rank` wraps the trainer's module and loss in DistributedDataParallel, which averages the
-gradients. Only rank 0 has an optimizer, so it broadcasts the weights after each step.
+`joined` connects the ranks through ``torch.distributed``. `Rank` wraps the trainer's module and loss in
+DistributedDataParallel, which averages the gradients. Only rank 0 has an optimizer, so it broadcasts the weights after
+each step.
 """
 
 import os

@@ -3,9 +3,9 @@
 So each example is read once whatever the loader, and FedProx, Scaffold, schedulers and the state that a client keeps
 work as on one device.
 
-A *rank* is the process of one GPU, and rank 0 is the client's own. `TorchTrainer.fit` enters `on_ranks` if the trainer
-has ``splits_batches`` and several GPUs. In each step, all ranks compute the gradient of their part of the batch, the
-gradients are summed, and rank 0 broadcasts the new weights.
+Rank 0 is the client's own process. `TorchTrainer.fit` enters `on_ranks` if the trainer has ``splits_batches`` and
+several GPUs. In each step, all ranks compute the gradient of their part of the batch, the gradients are summed, and
+rank 0 broadcasts the new weights.
 """
 
 import hashlib

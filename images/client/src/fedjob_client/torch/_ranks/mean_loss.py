@@ -1,8 +1,8 @@
 """Refuse a loss that is not a mean over examples, since the ranks would then minimise another one.
 
-On several GPUs, each process, or *rank*, computes the loss of a part of the batch, and the results are averaged by
-size. That equals the loss of the batch only for a plain mean, and not for a sum or a contrastive loss. So for the first
-batches of each training, the loss of a part is compared with those of its two halves.
+On several GPUs, each rank computes the loss of a part of the batch, and the results are averaged by size. That equals
+the loss of the batch only for a plain mean, and not for a sum or a contrastive loss. So for the first batches of each
+training, the loss of a part is compared with those of its two halves.
 """
 
 import math

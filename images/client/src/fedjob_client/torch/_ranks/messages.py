@@ -1,4 +1,4 @@
-"""Messages between a client and the helper processes, or *ranks*, that train on its further GPUs.
+"""Messages between a client and the ranks that train on its further GPUs.
 
 A training is one `Begin`, a `Part` for each batch, an `EndEpoch` after each epoch, and an `End`. The messages are
 pickled over an unnamed socket pair. Gradients and weights travel through ``torch.distributed`` instead.

@@ -1,4 +1,4 @@
-"""Divide a batch by rows among *ranks*: the processes, one for each GPU, that train one client.
+"""Divide a batch by rows among the ranks of one client.
 
 For example, 10 rows on 3 ranks give parts of 4, 3 and 3 rows. Each part keeps the nesting of the batch, and is copied
 to the CPU, since it is pickled for another process.

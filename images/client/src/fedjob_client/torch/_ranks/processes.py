@@ -1,4 +1,4 @@
-"""Start, watch and stop the helper processes, or *ranks*, that train on a client's further GPUs.
+"""Start, watch and stop the processes of the ranks that train on a client's further GPUs.
 
 They outlast a training, since their imports take seconds, but not the client. When one rank fails, the others would
 wait for it in a collective operation. So a thread watches them, ends them all, and the training raises the first

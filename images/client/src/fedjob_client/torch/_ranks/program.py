@@ -1,4 +1,4 @@
-"""The main program of a helper process, or *rank*, that trains on one of a client's further GPUs.
+"""The main program of a rank that trains on one of a client's further GPUs.
 
 Its argument is the file descriptor of its connection to the client. For each training it receives a copy of the
 trainer, and then computes the gradients of the parts of batches that the client sends. After any error it reports the

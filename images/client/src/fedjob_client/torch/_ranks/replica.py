@@ -1,8 +1,7 @@
 """Copy a trainer to another rank, without its data, and without calling its constructor again.
 
-A *rank* is a helper process that trains on one of the client's GPUs. It needs only ``forward``, ``loss``, ``metrics``
-and ``count``. Data sets, loaders, optimizers and attributes that cannot be pickled become `Absent`, which raises a
-clear error if the user's code touches it.
+A rank needs only ``forward``, ``loss``, ``metrics`` and ``count``. Data sets, loaders, optimizers and attributes that
+cannot be pickled become `Absent`, which raises a clear error if the user's code touches it.
 """
 
 import io

@@ -1,7 +1,7 @@
 """Report a Cox model for the studied event beside one for the competing event, and explain the main ratios.
 
-Only both *causes* together explain a cumulative incidence: a term that raises the hazard of death lowers the incidence
-of relapse, even if it leaves the hazard of relapse alone.
+Only both causes together explain a cumulative incidence: a term that raises the hazard of death lowers the incidence of
+relapse, even if it leaves the hazard of relapse alone.
 """
 
 from typing import Final

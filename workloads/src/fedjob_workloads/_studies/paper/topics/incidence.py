@@ -1,6 +1,6 @@
 """Report the cumulative incidence of the studied event and of the competing one, with Gray's tests.
 
-Each of these two *causes* has a figure, in the place of the Kaplan-Meier curves, and a table of the stated ``times``.
+Each of these two causes has a figure, in the place of the Kaplan-Meier curves, and a table of the stated ``times``.
 """
 
 from collections.abc import Sequence

@@ -1,7 +1,6 @@
 """Report a study's propensity weights: the Methods, the effective size of each arm, and the model of the treatment.
 
-``words`` has the study's settings and true result, and ``report`` has what readers see. The *estimand* names the
-patients whom both weighted arms represent.
+``words`` has the study's settings and true result, and ``report`` has what readers see.
 """
 
 from collections.abc import Iterator, Sequence

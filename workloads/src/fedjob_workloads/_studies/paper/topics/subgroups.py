@@ -1,7 +1,6 @@
 """Report the effect of the treatment in each subgroup, as a table and a forest plot, with the tests of interaction.
 
-A *modifier* is a variable that interacts with the treatment in the formula, and its levels are the subgroups. Their
-sizes are left to Table 1, which knows which of them it may show.
+The subgroups are the levels of a modifier. Their sizes are left to Table 1, which knows which of them it may show.
 """
 
 from collections.abc import Iterator

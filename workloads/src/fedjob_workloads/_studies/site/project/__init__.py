@@ -8,6 +8,9 @@ must not dominate. A method that sends a new kind of sum adds its weights to `li
 model of a plan.
 
 `parts` turns expressions into the ledger's columns, and `rows` computes these. `cohort` does so for a site's rows, and
-`made_up` for invented ones. `plain_cells` says which groups may be known to be empty. `advice` words the ways on
-after a refusal, and `gaps` finds the missing values that may have caused it.
+`made_up` for invented ones. `plain_cells` says which groups may be known to be empty. `advice` words the ways on after
+a refusal, and `gaps` finds the missing values that may have caused it.
+
+A *figure* has some columns, with a name and a way on for a refusal. A *grouping* has a flag for each of some groups,
+such as one for women and one for men.
 """

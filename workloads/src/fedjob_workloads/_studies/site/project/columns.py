@@ -1,9 +1,9 @@
 """List the columns over which a study sums: each weight that some total gives to the patients' values.
 
 For ``ill ~ age + sex`` in the subset ``age >= 40``, these are the flag of the analysed rows, and its products with
-``age`` and with each level of ``ill`` and ``sex``. They come in *figures*, each with a name and a way on for a refusal.
+``age`` and with each level of ``ill`` and ``sex``. They come in figures.
 
-`lists` says which figures a study has. A *grouping* has a flag for each of some groups.
+`lists` says which figures a study has.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,6 +1,6 @@
 """The statements of a project about its table's columns. All sites have approved the same ones.
 
-Columns and levels go by their *keys*, which are normalised spellings.
+Columns and levels go by their keys.
 """
 
 from fedjob_protocol._federation.projects import Project

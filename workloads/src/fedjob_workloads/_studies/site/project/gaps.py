@@ -1,4 +1,4 @@
-"""Find the columns whose missing values, or *gaps*, can make a study's rows differ from those of earlier analyses.
+"""Find the columns whose missing values can make a study's rows differ from those of earlier analyses.
 
 This reads only the formula and the ledger, which has what accepted analyses have shown. Columns go by their keys.
 """

@@ -1,7 +1,6 @@
 """Take the expressions of a formula apart, and write them as the columns of a project's ledger.
 
-An expression is a tree of `Node`. The ledger stores its *key*, the text with normalised names. A *grouping* is a list
-of columns that tell some groups apart, such as one flag for women and one for men.
+The ledger stores an expression's key, its text with normalised names.
 """
 
 import math

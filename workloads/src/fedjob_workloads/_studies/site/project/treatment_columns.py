@@ -1,7 +1,7 @@
 """List the further columns over which a study sums to estimate the effect of a treatment.
 
 These come from ``propensity``, ``effect`` and ``periods``. The propensity model itself is judged as a logistic model of
-its own. As in `columns`, a *figure* has some columns, with a name and a way on for a refusal.
+its own.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,4 @@
-"""Say which columns and groups a study's variables give, from the formula and the project's declarations alone.
-
-A *factor* is a variable with levels, or a column with only two values. A *grouping* has a flag for each of its groups.
-"""
+"""Say which columns and groups a study's variables give, from the formula and the project's declarations alone."""
 
 import math
 from collections.abc import Iterable, Sequence
