@@ -25,7 +25,7 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
   vectorized_comparison vectorized_refusals pretrained chat_tokens unusual_bases halves) \
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
-FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,federate_lightning federate_transformers progress monai)
+FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers progress monai)
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 # The search for patients in the totals of each method.
 PATIENT_SEARCH := $(addprefix tests/integration/disclosure/test_plans.py::test_,no_combination_of_a_methods_totals_shows_fewer_than_five_patients \

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
+os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
 
 # The environment of `make test-lowest` has no Flower.
 with warnings.catch_warnings(), suppress(ModuleNotFoundError):

@@ -195,6 +195,16 @@ def test_a_failing_profile_is_named_and_no_other_identity_is_tried(flat, monkeyp
     assert SECRET not in "".join(traceback.format_exception(caught.value)) + caplog.text
 
 
+def test_a_failed_renewal_logs_nothing_that_the_process_wrote(flat, monkeypatch, caplog):
+    monkeypatch.setenv("AWS_PROFILE", "process")
+    ending = json.dumps({"Version": 1, **issued("ending"), "Expiration": in_hours(0.01)})
+    failing = f"raise SystemExit({SECRET!r})"
+    Path("vault.py").write_text(f"print({ending!r}); open('vault.py', 'w').write({failing!r})")
+    with pytest.raises(ObjectError, match="credential_process"):
+        signer(flat)
+    assert SECRET not in caplog.text
+
+
 def test_without_botocore_a_named_profile_is_refused(flat, monkeypatch):
     monkeypatch.setitem(sys.modules, "botocore", None)
     assert signer(flat)[0] == "machine"

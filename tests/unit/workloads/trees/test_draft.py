@@ -47,6 +47,13 @@ def test_with_secure_sums_the_draft_states_what_the_label_is(tmp_path, model, la
     assert spec["data"]["parameters"] == {"label": label, **stated}
 
 
+@pytest.mark.costly
+@pytest.mark.parametrize(("options", "has_figures"), [((), True), (("--secure-aggregation",), False)])
+def test_only_a_manifest_without_privacy_describes_the_rows(tmp_path, options, has_figures):
+    init(tmp_path, cohorts(), "--label", "ill", *options)
+    assert ("Found in the training rows" in (tmp_path / "job.yaml").read_text()) is has_figures
+
+
 @pytest.mark.slow
 def test_a_rare_value_that_every_site_would_read_in_the_manifest_is_pointed_out(tmp_path):
     sites = cohorts()

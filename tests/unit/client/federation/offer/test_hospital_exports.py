@@ -6,6 +6,7 @@ import pytest
 from fedjob import Job
 from fedjob._manifest.proposals import with_proposals
 from fedjob._manifest.request import TablesRequest
+from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._federation.offer.catalogue import site_offer
 from fedjob_client._federation.offer.editing import _check_fit
 from fedjob_client._federation.offer.profiles import read_profiles
@@ -13,6 +14,7 @@ from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client.errors import DataError
 from fedjob_protocol._survey.pooling import pool
 from tests.support.visits import names, visits, written
+from tests.unit.client.datasets.test_reading import read
 from tests.unit.client.federation.offer.test_draft import Drafted
 from tests.unit.client.federation.offer.test_patients import entry_of, without_ids
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member
@@ -40,6 +42,12 @@ def test_the_patient_is_recognised_by_the_cells(tmp_path, ids):
     site = table(tmp_path, {name: cells[order] for name, cells in columns.items()})
     assert site.train.table.likely_group == "chart"
     assert "'chart' repeats" in "".join(surveyed(site).warnings)
+
+
+def test_a_column_that_the_policy_offers_is_not_taken_for_the_patient():
+    content = "patient_id,ill\n" + "".join(f"{IDS[at // 6]},{at % 2}\n" for at in range(360))
+    assert read(content).likely_group == "patient_id"
+    assert read(content, Wanted(released=frozenset({"patient_id", "ill"}))).likely_group is None
 
 
 def test_a_hospital_is_no_patient(tmp_path):

@@ -21,6 +21,7 @@ async def test_a_site_whose_sums_are_known_hides_nobody(sites):
     assert (await sites.verdict("pressure ~ age")).clearance
 
 
+@pytest.mark.costly
 async def test_a_job_on_other_columns_may_have_equal_rows_but_not_similar_ones(sites):
     await sites.ordinary("south", "hdl ~ ldl")
     assert (await sites.verdict("pressure ~ age")).clearance.is_pooled

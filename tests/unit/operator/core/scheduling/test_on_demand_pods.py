@@ -94,6 +94,12 @@ def test_the_attempt_ends_if_too_few_clients_can_become_ready():
     assert late.status.current_round.attempt == 2
 
 
+def test_a_round_that_selected_nobody_is_not_opened():
+    job = JOB.in_round(1, state="Provisioning", deadline=None)
+    decision = decided(job, seen().aggregator(committed=0).round(1, term=0))  # opened before a takeover
+    assert decision.status.current_round.state is not IntentState.OPEN
+
+
 def test_a_client_releases_its_pod_as_soon_as_it_has_reported():
     what = queued(seen().aggregator(committed=0).ready(A, B), C, D).round(1, reported=[A], failed=[failure(B)])
     _, decision = settled(IN_ROUND, what)

@@ -57,6 +57,14 @@ def test_the_job_waits_rather_than_have_its_sum_refused(fields, cause):
     assert not of_type(decided(job, there), ReportFailure | StartTask)
 
 
+def test_a_silent_site_stays_named_until_the_aggregator_has_listed_its_members():
+    there = site_3_silent(has_pulse=False)
+    job, _ = settled(JOB, there)
+    assert job.status.clients.silent
+    restarted = there.with_observed(members=None, pulses={})
+    assert decided(job, restarted).status.clients.silent == job.status.clients.silent
+
+
 def test_a_pod_of_an_earlier_release_is_neither_directed_nor_named():
     job = a_job().clients(4).policy(**POLICY).in_round(1, 0, 1, 2, 3)
     there = seen().aggregator(committed=0).ready(0, 1, 2, 3).round(1, "Open")
