@@ -1,8 +1,10 @@
 """List the tasks of studies, and record those for which a site computes sums."""
 
 import inspect
+import pkgutil
+from importlib import import_module
 
-from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads import _studies
 from fedjob_workloads._studies.rounds.task import Task
 
 
@@ -13,8 +15,10 @@ def _subclasses(kind):
 
 
 def _classes():
-    """Return the tasks that the algorithm has loaded, without those of tests."""
-    package, _, _ = Study.__module__.rpartition(".")
+    """Return all tasks, without those of tests."""
+    package = _studies.__name__
+    for module in pkgutil.walk_packages(_studies.__path__, f"{package}."):  # the algorithm loads families on demand
+        import_module(module.name)
     return {kind for kind in _subclasses(Task) if kind.__module__.startswith(package)}
 
 
