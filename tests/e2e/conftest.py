@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.gpus import NAMESPACE, Gpus, load_plugin
-from tests.e2e.installation import OPERATOR_NAMESPACE, OPERATOR_SELECTOR, Installation, images
+from tests.e2e.installation import OPERATOR_NAMESPACE, OPERATOR_SELECTOR, Installation, images, load
 from tests.support.kubectl import RESOURCE, CommandError, Kubectl, command
 from tests.support.repository import ROOT
 
@@ -71,6 +71,16 @@ def loaded_images(cluster: str) -> dict[str, str]:
         command("make", "images", f"TAG={tag}", cwd=ROOT, seconds=1800)
         command("kind", "load", "docker-image", "--name", cluster, *images(tag).values(), seconds=600)
     return images(tag)
+
+
+@pytest.fixture(scope="session")
+def torch_image(cluster: str, loaded_images: dict[str, str]) -> str:
+    """The image with PyTorch but without CUDA, on the nodes."""
+    image = loaded_images["client"].replace("/client:", "/client-torch-cpu:")
+    if "FEDJOB_E2E_TAG" not in os.environ:
+        command("make", "image-torch-cpu", "TAG=e2e", cwd=ROOT, seconds=1800)
+        load(cluster, image)
+    return image
 
 
 @pytest.fixture(scope="session")

@@ -1,9 +1,11 @@
 """Small jobs for tests."""
 
+from pathlib import Path
 from typing import Any
 
-from tests.support.kubectl import RESOURCE, Document, Kubectl
-from tests.support.runs import manifest
+from tests.support.kubectl import RESOURCE, Document, Kubectl, committed
+from tests.support.packings import completed
+from tests.support.runs import manifest, write_manifest
 from tests.support.waiting import WAIT_SECONDS
 
 JOB_SECONDS = 180.0
@@ -16,6 +18,7 @@ LONG_TRAINING = {"epochs": 60, "batchSize": 16, "learningRate": 0.05}
 """Training settings that take a few tenths of a second on a laptop."""
 MANY_ROUNDS = 10_000
 """More rounds than any test lets a job complete."""
+UNEVALUATED = {"evaluation": {"modes": []}, "objective": None}
 
 
 def digits(name: str, *, rounds: int = 4, clients: int = 3, group: dict[str, Any] | None = None, **spec: Any) -> Any:
@@ -38,6 +41,23 @@ def is_complete(status: dict[str, Any]) -> bool:
     return status.get("phase") == "Complete"
 
 
+def more_rounds(kubectl: Kubectl, name: str, count: int = 2, seconds: float = JOB_SECONDS) -> Document:
+    """Wait until a job has committed further rounds, and return its status."""
+    due = max(committed(kubectl.status(name)), 0) + count
+    return kubectl.wait_for_job(name, lambda status: committed(status) >= due, f"round {due}", seconds)
+
+
+def suspend(kubectl: Kubectl, name: str) -> Document:
+    """Suspend a job, and return its status once its pods are gone."""
+    kubectl.patch(RESOURCE, name, {"spec": {"suspend": True}})
+    return kubectl.wait_for_job(name, lambda status: status.get("phase") == "Suspended", "Suspended", JOB_SECONDS)
+
+
+def local_digest(folder: Path, job: Document) -> str:
+    """Return the digest with which a job ends on this machine."""
+    return completed(write_manifest(folder, job), "run").digests()[-1]
+
+
 def job_selector(name: str) -> str:
     """Return the label selector for all objects of a job."""
     return f"fedjob.dev/job={name}"
@@ -50,8 +70,7 @@ def client_selector(name: str) -> str:
 
 def fix_group(kubectl: Kubectl, name: str, group: dict) -> None:
     """Suspend a job, change its pod settings, and resume it. They are mutable only while suspended."""
-    kubectl.patch(RESOURCE, name, {"spec": {"suspend": True}})
-    kubectl.wait_for_job(name, lambda status: status.get("phase") == "Suspended", "Suspended", 60)
+    suspend(kubectl, name)
     groups = kubectl.job(name)["spec"]["clientGroups"]
     groups[0].update(group)
     kubectl.patch(RESOURCE, name, {"spec": {"suspend": False, "clientGroups": groups}})

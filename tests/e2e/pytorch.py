@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.installation import IMAGE_SECONDS
-from tests.support.kubectl import Document, Kubectl, command
+from tests.support.kubectl import Kubectl, command
 from tests.support.repository import ROOT
 
 PACKAGES = (
@@ -23,11 +23,6 @@ PACKAGES = (
     "fsspec",
     "filelock",
 )
-PRETRAINED = """
-    accelerate filelock fsspec hf_xet httpcore2 httpx2 huggingface_hub jinja2 kernels peft psutil regex shellingham timm
-    tokenizers tomlkit torch torchvision tqdm transformers truststore typer
-"""
-"""The distributions that pretrained models add. Their metadata are needed too, since transformers checks versions."""
 ON_NODES = "/var/fedjob-e2e-torch"
 
 
@@ -42,32 +37,20 @@ def site_packages(image: str) -> Path:
     return pytest.fail(f"no torch/_C{suffix}; make .venv-adapters with the image's Python, or set FEDJOB_E2E_TORCH")
 
 
-def copy_to_nodes(cluster: str, folder: Path, *, pretrained: bool = False) -> str:
+def copy_to_nodes(cluster: str, folder: Path) -> str:
     """Copy PyTorch to each node that lacks this version; return its folder there."""
     target = f"{ON_NODES}/{min(folder.glob('torch-*.dist-info')).stem}"
-    _copy(cluster, folder, [name for name in PACKAGES if (folder / name).is_dir()], target, "complete")
-    if pretrained:
-        _copy(cluster, folder, pretrained_entries(folder), target, "complete-pretrained")
-    return target
-
-
-def pretrained_entries(folder: Path) -> list[str]:
-    """Return the entries of a site-packages folder that pretrained models need besides `PACKAGES`."""
-    records = [record for name in PRETRAINED.split() for record in folder.glob(f"{name}-*.dist-info/RECORD")]
-    files = [line.partition(",")[0] for record in records for line in record.read_text().splitlines()]
-    return sorted({file.partition("/")[0] for file in files} - {"..", "__pycache__", *PACKAGES})
-
-
-def _copy(cluster: str, folder: Path, names: list[str], target: str, mark: str) -> None:
+    names = [name for name in PACKAGES if (folder / name).is_dir()]
     for node in command("kind", "get", "nodes", "--name", cluster).split():
-        if mark in command("docker", "exec", node, "sh", "-c", f"mkdir -p {target} && ls {target}").split():
+        if "complete" in command("docker", "exec", node, "sh", "-c", f"mkdir -p {target} && ls {target}").split():
             continue
         pack = ["tar", "-c", "-C", folder, "--exclude=include", "--exclude=*.a", "--mode=a+rX", *names]
         with subprocess.Popen(pack, stdout=subprocess.PIPE) as packing:
             unpack = ["docker", "exec", "-i", node, "tar", "-x", "-C", target]
             subprocess.run(unpack, stdin=packing.stdout, timeout=IMAGE_SECONDS, check=True)
         assert packing.returncode == 0
-        command("docker", "exec", node, "touch", f"{target}/{mark}")
+        command("docker", "exec", node, "touch", f"{target}/complete")
+    return target
 
 
 def lend_to_processes(folder: Path, target: Path) -> dict[str, str]:
@@ -88,16 +71,3 @@ def offer_folder(kubectl: Kubectl, folder: str, *, claim: str, volume: str) -> N
         ("PersistentVolumeClaim", claim, {"resources": {"requests": size}, "volumeName": volume}),
     ):
         kubectl.apply({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": common | spec})
-
-
-def pod_template(kubectl: Kubectl, folder: str) -> Document:
-    """Return a template with the PyTorch in a folder of the nodes. The caller deletes the namespace's volume."""
-    name = kubectl.namespace
-    offer_folder(kubectl, folder, claim=name, volume=name)
-    container = {
-        "name": "client",
-        "env": [{"name": "PYTHONPATH", "value": "/opt/torch"}],
-        "volumeMounts": [{"name": "torch", "mountPath": "/opt/torch", "readOnly": True}],
-    }
-    volume = {"name": "torch", "persistentVolumeClaim": {"claimName": name, "readOnly": True}}
-    return {"spec": {"containers": [container], "volumes": [volume]}}

@@ -3,24 +3,16 @@
 import pytest
 
 import fedjob
-from tests.e2e.jobs import JOB_SECONDS, job_selector
+from tests.e2e.jobs import JOB_SECONDS
+from tests.support.own_algorithm import an_algorithm_project
 from tests.support.own_code import a_project, write_files
-from tests.support.waiting import wait_until
 
 
-def test_an_edited_trainer_runs_without_an_image(kubectl, tmp_path):
-    job = fedjob.Job.from_yaml(a_project(tmp_path, evaluation={"modes": ["Evaluator"]}, training={}))
+def test_aggregator_clients_and_evaluator_run_submitted_code(kubectl, tmp_path):
+    job = fedjob.Job.from_yaml(an_algorithm_project(tmp_path, evaluation={"modes": ["Evaluator"]}))
     run = job.submit(namespace=kubectl.namespace).wait(JOB_SECONDS)
+    assert run.files == ["tally.py", "tally_units.py"]
     assert run.digest == job.run(tmp_path / "runs" / "here").digest
-    assert run.metrics["position"] == 4
-
-    write_files(tmp_path, {"walk/steps.py": "STEP = 10"})
-    with pytest.warns(fedjob.FedjobWarning, match="its models stay in"):
-        run = job.submit(namespace=kubectl.namespace, replace=True)
-    assert run.wait(JOB_SECONDS).metrics["position"] == 40
-
-    run.delete()
-    wait_until(lambda: not kubectl.names("configmaps", job_selector("walk")), "the deletion of the code")
 
 
 def test_a_library_that_the_charts_image_lacks_is_refused_at_once(kubectl, tmp_path):

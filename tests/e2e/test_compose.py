@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.jobs import JOB_SECONDS
-from tests.e2e.test_external_clients import post
 from tests.integration.manual.test_lab import (
     AGGREGATOR,
     CLIENTS,
@@ -51,6 +50,13 @@ def get(path: str) -> str:
             return text
     except OSError:
         return ""
+
+
+def post(url: str, body: object) -> bytes:
+    """Send JSON, and return the answer."""
+    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    with urllib.request.urlopen(request, timeout=60) as answer:
+        return answer.read()
 
 
 @pytest.mark.usefixtures("lab")

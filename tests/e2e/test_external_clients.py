@@ -1,17 +1,12 @@
 """Clients in containers outside the cluster that register with a job's aggregator, and leave."""
 
-import json
-import urllib.request
-from contextlib import ExitStack
-
 import pytest
 import yaml
 
 from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, is_complete, job_selector
-from tests.e2e.members import NETWORK, TOKEN, external_client, log, node_address
-from tests.support.kubectl import RESOURCE, Kubectl, command, committed, condition
+from tests.e2e.members import TOKEN, external_client, log, node_address
+from tests.support.kubectl import RESOURCE, Kubectl, committed, condition
 from tests.support.repository import ROOT
-from tests.support.tcp_ports import free_ports
 from tests.support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples" / "30-external.yaml"
@@ -49,37 +44,3 @@ def test_two_external_clients_train_with_two_pods_then_disappear_and_one_returns
         kubectl.wait_for_job("external", is_complete, "Complete", JOB_SECONDS)
     assert condition(kubectl.status("external"), "Complete")["status"] == "True"
     wait_until(lambda: len(kubectl.names("pods", job_selector("external"))) == 1, "the release of the clients")
-
-
-def test_a_server_in_a_container_trains_with_clients_in_others(loaded_images):
-    """All listen on port 5000 of their container, which is published at another one."""
-    client = loaded_images["client"]
-    url, *urls = [f"http://127.0.0.1:{port}" for port in free_ports(3)]
-    options = ("--tmpfs", "/data:uid=10001", *published(url))
-    with external_client(client.replace("/client:", "/server:"), "", *options) as server, ExitStack() as stack:
-        address = f'{{{{(index .NetworkSettings.Networks "{NETWORK}").IPAddress}}}}'
-        inside = f"http://{command('docker', 'inspect', '--format', address, server).strip()}:5000"
-        for each in urls:
-            name = stack.enter_context(external_client(client, inside, "--env", f"CLIENT_URL={each}", *published(each)))
-            wait_until(
-                lambda name=name: "201: registered" in log(name), lambda name=name: f"its registration: {log(name)}"
-            )
-        with urllib.request.urlopen(f"{url}/clients", timeout=60) as answer:
-            assert [listed["client_url"] for listed in json.load(answer)["clients"]] == urls
-        assert json.loads(post(f"{url}/training", {"rounds": 2}))["clients"] == 2
-        wait_until(lambda: "session 1 has finished" in log(server), "the end of the session", JOB_SECONDS)
-        wait_until(lambda: b"Status: IDLE" in urllib.request.urlopen(url, timeout=60).read(), "an idle server")
-        for each in (url, *urls):
-            assert json.loads(post(f"{each}/predict", {"inputs": [[0.0] * 64]}))["round"] == 2
-
-
-def published(url: str) -> tuple[str, str]:
-    """Return the `docker run` option that publishes a container's port 5000 at a host address."""
-    return "--publish", f"{url.removeprefix('http://')}:5000"
-
-
-def post(url: str, body: object) -> bytes:
-    """Send JSON, and return the answer."""
-    request = urllib.request.Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        return answer.read()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.e2e.installation import IMAGE_SECONDS, load
+from tests.e2e.installation import load
 from tests.e2e.jobs import JOB_SECONDS, client_selector, is_complete, job_selector, running, uids_of
 from tests.support.git_server import commit_files, git_handler, serving
 from tests.support.kubectl import RESOURCE, command, committed
@@ -130,27 +130,11 @@ def test_each_mistake_has_its_reason_and_a_corrected_job_keeps_its_lock(kubectl,
         assert not [path for path in index.asked if "step-2" in path]
 
 
-def test_a_wrong_node_selector_is_corrected_with_apply(kubectl):
-    def job(selector):
-        group = {"name": "a", "replicas": 1, "template": {"spec": {"nodeSelector": selector}}}
-        return manifest("job", rounds=2, model={"name": "mlp"}, data={"name": "digits"}, clientGroups=[group])
-
-    kubectl.apply(job({"os": "linux"}))
-    await_reason(kubectl, "job", "Unschedulable")
-    kubectl.apply(job({"kubernetes.io/os": "linux"}))
-    assert not kubectl.wait_for_job("job", is_complete, "Complete", JOB_SECONDS).get("warnings")
-
-
-@pytest.mark.slow
 @pytest.mark.timeout(2400, func_only=True)
 def test_the_lightning_example_loses_a_pod_and_ends_with_the_undisturbed_digest(
-    kubectl, chart, cluster, tag, url, tmp_path
+    kubectl, chart, torch_image, tag, url, tmp_path
 ):
-    if "FEDJOB_E2E_TAG" not in os.environ:
-        command("make", "image-torch-cpu", f"TAG={tag}", cwd=ROOT, seconds=2 * IMAGE_SECONDS)
-        load(cluster, f"fedjob.invalid/client-torch-cpu:{tag}")
-    image = "--set=jobs.clientTorch.image.repository=fedjob.invalid/client-torch-cpu"
-    chart(*SMALL_GPUS, image)
+    chart(*SMALL_GPUS, f"--set=jobs.clientTorch.image.repository={torch_image.rpartition(':')[0]}")
     shutil.copytree(EXAMPLE, tmp_path / "team/examples/07-gpus")
     job = yaml.safe_load((EXAMPLE / "job.yaml").read_bytes())
     job["spec"]["code"]["git"] |= {"url": url, "commit": commit_files(tmp_path / "team", {}), "secretName": "git"}

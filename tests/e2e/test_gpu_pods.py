@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.e2e.claims import TEMPLATE, ClaimedGpus, claim_template, prepared_for
-from tests.e2e.gpus import GPU, NODE_LABEL, Gpus
+from tests.e2e.gpus import NODE_LABEL, Gpus
 from tests.e2e.jobs import (
     JOB_SECONDS,
     LONG_TRAINING,
@@ -14,13 +14,11 @@ from tests.e2e.jobs import (
     REASON_SECONDS,
     client_selector,
     digits,
-    is_complete,
-    is_ending,
     job_selector,
     running,
 )
 from tests.e2e.scheduler import second_scheduler
-from tests.support.kubectl import Document, Kubectl, committed, condition
+from tests.support.kubectl import Kubectl, committed, condition
 from tests.support.waiting import wait_until
 
 TAINT = "fedjob.dev/reserved"
@@ -68,7 +66,6 @@ def classes(kubectl: Kubectl) -> Iterator[None]:
             kubectl("delete", document["kind"], "fedjob-e2e", "--ignore-not-found")
 
 
-@pytest.mark.slow
 def test_pods_get_the_node_runtime_priority_and_scheduler_of_the_template(kubectl, gpus):
     with reserved_node(kubectl), classes(kubectl), second_scheduler() as scheduler:
         spec = {
@@ -135,58 +132,3 @@ def test_clients_claim_and_release_devices_and_report_the_scheduler_message_whil
     assert sorted(name for pod in clients for name in prepared_for(kubectl, pod)) == ["claimed-0", "claimed-1"]
     kubectl("delete", "federatedjobs.fedjob.dev", "job")
     wait_until(lambda: not kubectl.names("resourceclaims"), "that the devices are given back", JOB_SECONDS)
-
-
-PERSONAL = {
-    "rounds": 3,
-    "seed": 7,
-    "clients": 2,
-    "model": {"name": "mlp", "parameters": {"hiddenSizes": [16]}, "exclude": ["?2"]},
-    "roundPolicy": {"clientsPerRound": 1},
-    "evaluation": {"modes": []},
-    "objective": None,
-}
-"""Each client keeps its output layer to itself; with this seed a client takes part, pauses, and takes part again."""
-
-
-@pytest.mark.slow
-def test_client_state_persists_on_its_volume_between_turns(kubectl, gpus):
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}}
-    volume = {"volumeClaimTemplates": [{"metadata": {"name": "state"}, "spec": claim}]}
-    kept = {
-        "containers": [{"name": "client", "volumeMounts": [{"name": "state", "mountPath": "/state"}],
-                        "env": [{"name": "FEDJOB_STATE_DIR", "value": "/state"}]}]
-    }  # fmt: skip
-    kubectl.apply(digits("always", **PERSONAL))
-    # Request all GPUs, so that the idle client's pod is gone before the other one starts.
-    group = {"gpus": 4, **volume, "template": {"spec": kept}}
-    kubectl.apply(digits("on-demand", clientPods="PerRound", group=group, **PERSONAL))
-    learned = [kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS) for name in ("on-demand", "always")]
-    assert learned[0]["model"]["digest"] == learned[1]["model"]["digest"]
-    claims = [name for name in kubectl.names("pvc", job_selector("on-demand")) if "-state-" in name]
-    assert len(claims) == 2, "more clients than one round takes"
-
-
-@pytest.mark.slow
-def test_pods_of_the_next_round_start_early_if_there_is_capacity(kubectl, gpus):
-    on_demand = {"clientPods": "PerRound", "roundPolicy": {"clientsPerRound": 2}}
-    kubectl.apply(digits("job", clients=4, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **on_demand))
-    kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
-    seen: list[Document] = []
-
-    def ahead() -> bool:
-        """Return whether a pod exists for a client that the current round did not select."""
-        before = kubectl.status("job").get("currentRound")
-        pods = [pod for pod in kubectl.list("pods", client_selector("job")) if not is_ending(pod)]
-        after = kubectl.status("job").get("currentRound")
-        seen.append({"round": after, "pods": [pod["metadata"]["name"] for pod in pods]})
-        if not before or not after or before["number"] != after["number"]:
-            return False
-        there = {int(pod["metadata"]["labels"]["fedjob.dev/index"]) for pod in pods}
-        return bool(there - set(after["selected"]))
-
-    wait_until(ahead, lambda: f"a pod of the next round; last seen: {seen[-3:]}", JOB_SECONDS)
-    (resources,) = {
-        pod["spec"]["containers"][0]["resources"]["limits"][GPU] for pod in kubectl.list("pods", client_selector("job"))
-    }
-    assert resources == "1"

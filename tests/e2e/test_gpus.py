@@ -6,21 +6,23 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.e2e.conftest import make_namespace
 from tests.e2e.gpus import GPU, Gpus, all_names, devices_of
-from tests.e2e.installation import Installation
 from tests.e2e.jobs import (
     JOB_SECONDS,
     LONG_TRAINING,
     MANY_ROUNDS,
     REASON_SECONDS,
+    UNEVALUATED,
     client_selector,
     digits,
     fix_group,
     is_complete,
     is_ending,
     job_selector,
+    local_digest,
+    more_rounds,
     running,
+    suspend,
     uids_of,
 )
 from tests.support.kubectl import RESOURCE, Kubectl, committed, condition
@@ -44,8 +46,12 @@ def until_unavailable(kubectl: Kubectl, name: str) -> str:
     return condition(kubectl.wait_for_job(name, waits, "GpuUnavailable", REASON_SECONDS), "ClientsReady")["message"]
 
 
-def test_clients_get_dedicated_gpus_and_other_pods_see_none(kubectl, gpus):
+def test_clients_wait_for_the_plugin_get_dedicated_gpus_and_outlast_it(kubectl, plugin):
+    plugin.stop()
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING))
+    assert f"Insufficient {GPU}" in until_unavailable(kubectl, "job")
+    plugin.start()
+    plugin.set(2)
     status = kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     assert status["gpus"] == {"requested": 2, "held": 2, "waiting": 0}
     clients = running(kubectl, client_selector("job"))
@@ -58,29 +64,15 @@ def test_clients_get_dedicated_gpus_and_other_pods_see_none(kubectl, gpus):
     shown = kubectl("get", "federatedjobs.fedjob.dev", "job", "-o", "wide")
     assert "2/2" in shown.splitlines()[1], shown
 
-
-def test_a_job_reports_waiting_for_gpus_and_starts_when_they_are_free(kubectl, gpus):
-    kubectl.apply(digits("first", clients=1, rounds=MANY_ROUNDS, group={"gpus": 1}))
-    wait_until(lambda: bool(running(kubectl, client_selector("first"))), "a job that holds a GPU", JOB_SECONDS)
-    kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}, minClients=2))
-
-    def waits(status: dict) -> bool:
-        return status.get("gpus") == {"requested": 2, "held": 1, "waiting": 1} and (
-            condition(status, "ClientsReady").get("reason") == "GpuUnavailable"
-        )
-
-    status = kubectl.wait_for_job("job", waits, "GpuUnavailable", REASON_SECONDS)
-    message = condition(status, "ClientsReady")["message"]
-    assert f"Insufficient {GPU}" in message
-    assert "1 GPU is missing" in message
-    kubectl("delete", RESOURCE, "first", "--wait=false")
-    kubectl.wait_for_job("job", is_complete, "Complete", JOB_SECONDS)
+    uids = uids_of(kubectl, client_selector("job"))
+    plugin.stop()
+    more_rounds(kubectl, "job")
+    assert uids_of(kubectl, client_selector("job")) == uids
 
 
-@pytest.mark.slow
 def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, gpus):
     gpus.set(4)
-    small = {"clients": 3, "rounds": MANY_ROUNDS, "group": {"gpus": 1}, "evaluation": {"modes": []}, "objective": None}
+    small = {"clients": 3, "rounds": MANY_ROUNDS, "group": {"gpus": 1}, **UNEVALUATED}
     kubectl.apply(digits("first", training=LONG_TRAINING, **small))
     kubectl.wait_for_job("first", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     kubectl.apply(digits("second", **small))
@@ -91,15 +83,13 @@ def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, g
     kubectl.wait_for_job("second", holds_one, "the fourth GPU", JOB_SECONDS)
     kubectl("delete", "pod", running(kubectl, client_selector("first"))[0])
     kubectl.wait_for_job("second", lambda status: "continuedAt" in status.get("givingWay", {}), "a trial", JOB_SECONDS)
-    before = committed(kubectl.status("first"))
-    kubectl.wait_for_job("first", lambda status: committed(status) > before + 1, "further rounds", JOB_SECONDS)
+    more_rounds(kubectl, "first")
     kubectl.wait_for_job("second", holds_one, "the return of its pods", JOB_SECONDS)
     kubectl("delete", RESOURCE, "first", "--wait=false")
     status = kubectl.wait_for_job("second", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     assert (status.get("failedAttempts", 0), status.get("stoppedPods")) == (0, None)
 
 
-@pytest.mark.slow
 def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
     quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 20}}
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))
@@ -122,29 +112,9 @@ def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kube
     kubectl.wait_for_job("job", lambda status: status["gpus"]["held"] == 2, "both clients", JOB_SECONDS)
 
 
-@pytest.mark.slow
-def test_removing_the_plugin_does_not_stop_running_pods(kubectl, gpus):
-    kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING))
-    kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
-    uids = uids_of(kubectl, client_selector("job"))
-    gpus.stop()
-    before = committed(kubectl.status("job"))
-    kubectl.wait_for_job("job", lambda status: committed(status) > before + 1, "further rounds", JOB_SECONDS)
-    assert uids_of(kubectl, client_selector("job")) == uids
-
-
-@pytest.mark.slow
-def test_a_job_that_starts_without_the_plugin_waits_for_it(kubectl, plugin):
-    plugin.stop()
-    kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}))
-    assert f"Insufficient {GPU}" in until_unavailable(kubectl, "job")
-    plugin.start()
-    plugin.set(2)
-    kubectl.wait_for_job("job", is_complete, "Complete", JOB_SECONDS)
-
-
-@pytest.mark.slow
-def test_requesting_more_gpus_than_a_node_has_is_reported_and_fixable(kubectl, gpus):
+def test_requests_that_no_node_can_meet_are_reported_and_fixable(kubectl, gpus):
+    template = {"spec": {"containers": [{"name": "client", "resources": {"limits": {"nvidia.com/mig-1g.5gb": 1}}}]}}
+    kubectl.apply(digits("sliced", clients=1, rounds=1, group={"template": template}, **UNEVALUATED))
     kubectl.apply(digits("greedy", rounds=2, clients=2, group={"gpus": 3}))
 
     def waits(status: dict) -> bool:
@@ -153,6 +123,7 @@ def test_requesting_more_gpus_than_a_node_has_is_reported_and_fixable(kubectl, g
     status = kubectl.wait_for_job("greedy", waits, "GpuUnavailable", REASON_SECONDS)
     assert f"Insufficient {GPU}" in status["message"]
     assert status["gpus"] == {"requested": 6, "held": 0, "waiting": 6}
+    assert "nvidia.com/mig-1g.5gb" in until_unavailable(kubectl, "sliced")
     fix_group(kubectl, "greedy", {"gpus": 1})
     kubectl.wait_for_job("greedy", is_complete, "Complete", JOB_SECONDS)
     wait_until(lambda: not running(kubectl, client_selector("greedy")), "the return of the GPUs")
@@ -178,55 +149,26 @@ def watched(kubectl: Kubectl, name: str) -> Iterator[list[tuple[int, int]]]:
         looking.join()
 
 
-SAMPLED = {
-    "rounds": 2,
-    "clients": 8,
-    "roundPolicy": {"clientsPerRound": 4, "deadlineSeconds": 300},
-    "evaluation": {"modes": []},
-    "objective": None,
-}
+SAMPLED = {"rounds": 2, "clients": 8, "roundPolicy": {"clientsPerRound": 4, "deadlineSeconds": 300}, **UNEVALUATED}
 """Four of eight clients in each round."""
 
 
-@pytest.fixture(scope="module")
-def baseline_digest(installation: Installation) -> Iterator[str]:
-    """Model digest of the same job without on-demand pods and GPUs."""
-    kubectl = Kubectl("always")
-    make_namespace(kubectl)
-    kubectl.apply(digits("always", **SAMPLED))
-    yield kubectl.wait_for_job("always", is_complete, "Complete", JOB_SECONDS)["model"]["digest"]
-    kubectl("delete", "namespace", kubectl.namespace, "--wait=false")
-
-
-def test_eight_clients_share_two_gpus_and_train_the_same_model_as_without_gpus(kubectl, gpus, baseline_digest):
-    kubectl.apply(digits("on-demand", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
-    with watched(kubectl, "on-demand") as seen:
-        on_demand = kubectl.wait_for_job("on-demand", is_complete, "Complete", JOB_SECONDS)
-    assert max(held for _, held in seen) == 2
-    assert max(pods for pods, _ in seen) <= 4
-    assert on_demand["model"]["digest"] == baseline_digest
-
-
-@pytest.mark.slow
-def test_a_job_suspended_between_two_waves_releases_its_gpus_and_repeats_the_round(kubectl, gpus, baseline_digest):
-    kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
-
+def test_eight_clients_share_two_gpus_in_waves_and_a_suspension_repeats_the_round(kubectl, gpus, tmp_path):
     def second_wave(status: dict) -> bool:
         """Return whether two clients of round 2 have finished and two others hold their GPUs."""
         current = status.get("currentRound") or {}
         return current.get("number") == 2 and current.get("reported", 0) >= 1
 
-    kubectl.wait_for_job("job", second_wave, "the second wave of round 2", JOB_SECONDS)
-    kubectl.patch(RESOURCE, "job", {"spec": {"suspend": True}})
-    suspended = kubectl.wait_for_job("job", lambda status: status["phase"] == "Suspended", "Suspended", 60)
+    kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
+    with watched(kubectl, "job") as seen:
+        kubectl.wait_for_job("job", second_wave, "the second wave of round 2", JOB_SECONDS)
+        assert suspend(kubectl, "job").get("gpus", {}).get("held", 0) == 0
     assert not kubectl.names("pods", job_selector("job"))
-    assert suspended.get("gpus", {}).get("held", 0) == 0
-    kubectl.apply(digits("other", clients=2, rounds=1, group={"gpus": 1}))
-    wait_until(lambda: len(running(kubectl, client_selector("other"))) == 2, "another job with both", JOB_SECONDS)
-    kubectl("delete", RESOURCE, "other", "--wait=false")
+    assert max(held for _, held in seen) == 2
+    assert max(pods for pods, _ in seen) <= 4
     kubectl.patch(RESOURCE, "job", {"spec": {"suspend": False}})
     resumed = kubectl.wait_for_job("job", is_complete, "Complete", JOB_SECONDS)
-    assert resumed["model"]["digest"] == baseline_digest
+    assert resumed["model"]["digest"] == local_digest(tmp_path, digits("job", **SAMPLED))
 
 
 def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
@@ -243,7 +185,6 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     assert committed(status) == 2
 
 
-@pytest.mark.slow
 def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
     for name, device in (("auto", "Auto"), ("gpu", "GPU")):
         group = {"gpus": 1, "device": device}
@@ -266,9 +207,3 @@ def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
 
     kubectl.wait_for_job("gpu", waits, "GpuUnavailable", REASON_SECONDS)
     assert committed(kubectl.status("gpu")) < 1
-
-
-def test_a_resource_that_no_node_has_is_reported(kubectl, gpus):
-    template = {"spec": {"containers": [{"name": "client", "resources": {"limits": {"nvidia.com/mig-1g.5gb": 1}}}]}}
-    kubectl.apply(digits("job", clients=1, rounds=1, group={"template": template}))
-    assert "nvidia.com/mig-1g.5gb" in until_unavailable(kubectl, "job")

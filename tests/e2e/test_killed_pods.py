@@ -1,20 +1,25 @@
 """Pods are killed in the middle of a job."""
 
-from tests.e2e.jobs import JOB_SECONDS, LONG_TRAINING, MANY_ROUNDS, digits, is_complete, job_selector, running
-from tests.support.kubectl import RESOURCE, committed
+from tests.e2e.jobs import (
+    JOB_SECONDS,
+    LONG_TRAINING,
+    MANY_ROUNDS,
+    digits,
+    is_complete,
+    job_selector,
+    more_rounds,
+    running,
+)
+from tests.support.kubectl import RESOURCE
 
 
 def test_a_job_whose_client_and_aggregator_are_killed_ends_with_the_undisturbed_model(kubectl):
-    def two_more_rounds():
-        due = max(committed(kubectl.status("killed")), 0) + 2
-        return kubectl.wait_for_job("killed", lambda status: committed(status) >= due, f"round {due}", JOB_SECONDS)
-
     kubectl.apply(digits("killed", rounds=MANY_ROUNDS, clients=2, training=LONG_TRAINING))
-    two_more_rounds()
+    more_rounds(kubectl, "killed")
     for role in ("client", "aggregator"):
         pod = running(kubectl, f"{job_selector('killed')},fedjob.dev/role={role}")[0]
         kubectl("delete", "pod", pod, "--now")
-        model = two_more_rounds()["model"]
+        model = more_rounds(kubectl, "killed")["model"]
     kubectl("delete", RESOURCE, "killed")
     kubectl.apply(digits("undisturbed", rounds=model["round"], clients=2, training=LONG_TRAINING))
     status = kubectl.wait_for_job("undisturbed", is_complete, "Complete", JOB_SECONDS)

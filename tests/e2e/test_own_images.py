@@ -19,7 +19,7 @@ LARGE = (pytest.mark.huge, pytest.mark.timeout(2400))
 @pytest.mark.parametrize(
     ("example", "program", "argument"),
     [
-        pytest.param("12-own-strategy", "aggregator", "AGGREGATOR", marks=pytest.mark.slow),
+        ("12-own-strategy", "aggregator", "AGGREGATOR"),
         ("51-scikit-learn", "client", "BASE"),
         pytest.param("50-pytorch", "client", "BASE", marks=LARGE),
         pytest.param("52-flower", "client", "BASE", marks=LARGE),

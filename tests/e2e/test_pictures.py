@@ -1,16 +1,13 @@
 """A job that fine-tunes a base on folders of pictures, from `kubectl apply`, with fake GPUs and a killed pod."""
 
 import base64
-import os
 from pathlib import Path
 
 import pytest
 
-from tests.e2e import pytorch
 from tests.e2e.gpus import GPU, devices_of
-from tests.e2e.installation import IMAGE_SECONDS, load
-from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, client_selector, digits, is_complete, running, uids_of
-from tests.support.kubectl import RESOURCE, Document, command, committed
+from tests.e2e.jobs import JOB_SECONDS, MANY_ROUNDS, client_selector, digits, is_complete, more_rounds, running, uids_of
+from tests.support.kubectl import RESOURCE, Document, command
 from tests.support.repository import ROOT
 
 SLOW_SECONDS = 5 * JOB_SECONDS
@@ -26,21 +23,6 @@ write_pictures(folder / "south", 75, 2, ("red", "green"))
 """
 
 
-@pytest.fixture
-def with_libraries(kubectl, cluster, loaded_images, pytestconfig):
-    """Fields of a group: for the default image client-torch, or for the plain one with this machine's libraries."""
-    if pytestconfig.getoption("--whole"):
-        if "FEDJOB_E2E_TAG" not in os.environ:
-            command("make", "image-torch", "TAG=e2e", cwd=ROOT, seconds=IMAGE_SECONDS)
-            load(cluster, "fedjob.invalid/client-torch:e2e")
-        yield {"template": {"spec": {"containers": [{"name": "client", "volumeMounts": []}], "volumes": []}}}
-        return
-    folder = pytorch.site_packages(loaded_images["client"])
-    template = pytorch.pod_template(kubectl, pytorch.copy_to_nodes(cluster, folder, pretrained=True))
-    yield {"image": loaded_images["client"], "template": template}
-    kubectl("delete", "persistentvolume", kubectl.namespace, "--wait=false")
-
-
 def mount(kubectl, template: Document, folder: Path) -> None:
     """Store a folder in a ConfigMap, and add it to a template at ``/files/NAME``."""
     files = {file.relative_to(folder).as_posix(): file for file in sorted(folder.rglob("*")) if file.is_file()}
@@ -53,15 +35,15 @@ def mount(kubectl, template: Document, folder: Path) -> None:
     template["spec"]["containers"][0]["volumeMounts"].append(place)
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(2400)
-def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, with_libraries, tmp_path):
+@pytest.mark.timeout(2400, func_only=True)
+def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, torch_image, tmp_path):
     plugin.start()
     plugin.set(4)
     command(ROOT / ".venv-adapters/bin/python", "-c", WRITE_FILES, tmp_path, cwd=ROOT, seconds=SLOW_SECONDS)
+    template = {"spec": {"containers": [{"name": "client", "volumeMounts": []}], "volumes": []}}
     for name in ("base", "north", "south"):
-        mount(kubectl, with_libraries["template"], tmp_path / name)
-    group = {"replicas": 1, **with_libraries}
+        mount(kubectl, template, tmp_path / name)
+    group = {"replicas": 1, "image": torch_image, "template": template}
     training = {"epochs": 3, "batchSize": 8, "learningRate": 0.01, "optimizer": {"name": "Adam"}}
     spec = {
         "model": {"name": "image-classifier", "parameters": {"base": "/files/base"}},
@@ -73,13 +55,8 @@ def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, with
         ],
     }
 
-    def reach(number: int) -> Document:
-        return kubectl.wait_for_job(
-            "killed", lambda status: committed(status) >= number, f"round {number}", SLOW_SECONDS
-        )
-
     kubectl.apply(digits("killed", rounds=MANY_ROUNDS, **spec))
-    assert "client-torch" in reach(2)["images"]["clientTorch"]
+    assert "client-torch" in more_rounds(kubectl, "killed", 2, SLOW_SECONDS)["images"]["clientTorch"]
     containers = [pod["spec"]["containers"][0] for pod in kubectl.list("pods", client_selector("killed"))]
     assert [container["resources"]["limits"][GPU] for container in containers] == ["2", "1"]
     pods = running(kubectl, client_selector("killed"))
@@ -87,7 +64,7 @@ def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, with
 
     before = uids_of(kubectl, client_selector("killed"))
     kubectl("delete", "pod", pods[0], "--now")
-    status = reach(committed(kubectl.status("killed")) + 3)
+    status = more_rounds(kubectl, "killed", 3, SLOW_SECONDS)
     assert len(before & uids_of(kubectl, client_selector("killed"))) == 1
     assert not status["localBaseline"].get("restarted")
     kubectl("delete", RESOURCE, "killed")

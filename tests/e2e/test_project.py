@@ -1,4 +1,4 @@
-"""A researcher's notebook runs twenty analyses through a hub on the cluster. One of four hospitals has PostgreSQL."""
+"""A researcher's notebook runs analyses through a hub on the cluster. One of four hospitals has PostgreSQL."""
 
 import os
 from functools import partial
@@ -36,14 +36,14 @@ def sources():
         yield files | {"va": (database.url, "--set", "data.patients.query=SELECT * FROM patients")}
 
 
-def check_notebook(team):
+def check_notebook(team, analyses):
     """Run the analyses as a researcher who has no access to the cluster."""
-    cells = [f"project.fit({analysis.formula!r}, **{analysis.options})" for analysis in TWENTY.values()]
+    cells = [f"project.fit({analysis.formula!r}, **{analysis.options})" for analysis in analyses.values()]
     variables = team.variables_of("analyst") | {"KUBECONFIG": os.devnull}
     opened, *outputs = execute_cells(team.folder / "analyst", [OPENING, *cells], **variables)
     assert "thalach" in str(opened), opened
     project = team.project()
-    for (number, analysis), output in zip(TWENTY.items(), outputs, strict=True):
+    for (number, analysis), output in zip(analyses.items(), outputs, strict=True):
         errors = [item["ename"] for item in output if item["output_type"] == "error"]
         assert errors == (["JobFailedError"] if number in REFUSED else []), (number, output)
         if not errors:
@@ -51,14 +51,15 @@ def check_notebook(team):
             assert_same_estimates(estimates_of(project.report(number)), pooled_estimates(analysis))
 
 
-@pytest.mark.timeout(2400)
-def test_twenty_analyses_and_a_manifest_need_four_approvals(kubectl, address, sources, tmp_path):  # noqa: F811
+@pytest.mark.timeout(2400, func_only=True)
+def test_analyses_and_a_manifest_need_four_approvals(kubectl, address, sources, tmp_path, pytestconfig):  # noqa: F811
+    analyses = TWENTY if pytestconfig.getoption("--whole") else {1: TWENTY[1]}
     on_node_port(kubectl, address, members=HOSPITALS)
     with ProjectTeam(tmp_path, tmp_path, partial(coordinate, kubectl, tmp_path)) as team:
         team.callback(lambda: print(team.logs()))
         team.start(sources, **HEART_PROPOSAL)
         until(kubectl, lambda status: [item["approved"] for item in status.get("projects", ())] == ["4/4"], "approvals")
-        check_notebook(team)
+        check_notebook(team, analyses)
         wait_until(lambda: not kubectl.names("federatedjobs"), "the deletion of finished jobs", 180)
         wait_until(lambda: kubectl.names("persistentvolumeclaims") == {"heart-hub"}, "that of their claims", 180)
 
@@ -66,6 +67,7 @@ def test_twenty_analyses_and_a_manifest_need_four_approvals(kubectl, address, so
         team.command("init", "own.yaml", "--federation=heart", "--project=heart-risk", f"--formula={analysis.formula}")
         kubectl("apply", "-f", tmp_path / "own.yaml")
         kubectl.wait_for_job("own", is_complete, "Complete", STUDY_SECONDS)
-        assert_same_estimates(estimates_of(team.project().report(21, timeout=120)), pooled_estimates(analysis))
+        report = team.project().report(len(analyses) + 1, timeout=120)
+        assert_same_estimates(estimates_of(report), pooled_estimates(analysis))
         for agent in team.agents.values():
             assert {"analyst", "coordinator"} <= {line.get("researcher") for line in agent.audit()}

@@ -20,15 +20,14 @@ ROUNDS = 8
 
 
 @pytest.fixture
-def image(cluster, loaded_images, pytestconfig):
-    """The example's image, built on client-torch-cpu; with --whole, on client-torch."""
-    variant = "torch" if pytestconfig.getoption("--whole") else "torch-cpu"
+def image(cluster, loaded_images):
+    """The example's image, built on client-torch."""
     tag = os.environ.get("FEDJOB_E2E_TAG", "e2e")
     if "FEDJOB_E2E_TAG" not in os.environ:
-        command("make", f"image-{variant}", f"TAG={tag}", cwd=ROOT, seconds=2 * IMAGE_SECONDS)
+        command("make", "image-torch", f"TAG={tag}", cwd=ROOT, seconds=2 * IMAGE_SECONDS)
     load(cluster, f"fedjob.invalid/server:{tag}")
     name = f"fedjob.invalid/unet:{tag}"
-    build_and_load(cluster, name, EXAMPLE, BASE=f"fedjob.invalid/client-{variant}:{tag}")
+    build_and_load(cluster, name, EXAMPLE, BASE=f"fedjob.invalid/client-torch:{tag}")
     return name
 
 
@@ -56,7 +55,7 @@ def job(name, image, bucket):
     return document
 
 
-@pytest.mark.slow
+@pytest.mark.huge
 @pytest.mark.timeout(2400, func_only=True)
 def test_a_script_that_loses_a_pod_leaves_the_undisturbed_model_in_the_store(kubectl, plugin, image, bucket):
     plugin.start()

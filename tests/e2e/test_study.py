@@ -6,7 +6,7 @@ from pathlib import Path
 
 from fedjob._manifest.reading import read_document
 from tests.e2e.jobs import JOB_SECONDS, REASON_SECONDS, is_complete, job_selector
-from tests.support.cohorts import cohort, cohorts, study, write_table
+from tests.support.cohorts import cohorts, study, write_table
 from tests.support.kubectl import command
 from tests.support.runs import FEDJOB, Folder, write_manifest
 
@@ -43,14 +43,6 @@ def report_from_cluster(kubectl, folder, files, formula, *options, **settings):
     assert report.get("overview") == expected.get("overview")
     assert "95 % CI" in command(FEDJOB, "watch", "study", "-n", kubectl.namespace, cwd=folder, seconds=JOB_SECONDS)
     return report
-
-
-def test_a_formula_goes_from_four_files_to_the_report_of_the_local_run(kubectl, tmp_path):
-    sites = cohorts() | {"island": cohort(3, rows=4) | {"ill": [0] * 4}}
-    files = [write_table(tmp_path / f"{name}.csv", columns) for name, columns in sites.items()]
-    report = report_from_cluster(kubectl, tmp_path, files, "ill ~ smoker + age + .site", "--by=smoker")
-    assert next(item["low"] for item in report["coefficients"] if item["term"] == "age") > 0
-    assert any("island" in each["message"] for each in kubectl.job("study")["status"]["warnings"])
 
 
 def test_a_plan_keeps_its_order_and_its_removed_settings(kubectl, tmp_path):

@@ -4,25 +4,37 @@ import pytest
 
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.e2e.installation import Installation, images, load
-from tests.e2e.jobs import JOB_SECONDS, LONG_TRAINING, MANY_ROUNDS, digits, is_complete, job_selector
+from tests.e2e.jobs import (
+    JOB_SECONDS,
+    LONG_TRAINING,
+    MANY_ROUNDS,
+    digits,
+    is_complete,
+    job_selector,
+    more_rounds,
+    suspend,
+)
 from tests.released.releases import RELEASES, SINCE_0_2
 from tests.support.kubectl import RESOURCE, command, committed
 from tests.support.runs import FEDJOB
 
+OLDER = [pytest.param(release, marks=pytest.mark.huge) for release in RELEASES[:-1]]
 
-@pytest.mark.slow
-@pytest.mark.timeout(2400)
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+
+@pytest.mark.timeout(2400, func_only=True)
+@pytest.mark.parametrize("release", [*OLDER, RELEASES[-1]], ids=str)
 def test_an_upgrade_loses_neither_a_running_nor_a_finished_job(release, cluster, kubectl, installation, tmp_path):
     def complete(name):
         return kubectl.wait_for_job(name, is_complete, "Complete", 2 * JOB_SECONDS)["model"]["digest"]
 
-    def two_more_rounds():
-        due = max(committed(kubectl.status("running")), 0) + 2
-        kubectl.wait_for_job("running", lambda status: committed(status) >= due, f"round {due}", JOB_SECONDS)
-
     tag = release.commit[:8]
-    command("make", "images", f"TAG={tag}", cwd=release.checkout(), seconds=1800)
+    command(
+        "make",
+        "images",
+        f"TAG={tag}",
+        cwd=release.checkout(),
+        seconds=1800,
+    )
     for image in images(tag).values():
         load(cluster, image)
     spec = {"clients": 2, "strategy": {"name": "FedAdam"}, "training": LONG_TRAINING}
@@ -34,17 +46,16 @@ def test_an_upgrade_loses_neither_a_running_nor_a_finished_job(release, cluster,
         kubectl.apply(digits("finished", rounds=2, clients=2))
         finished = complete("finished")
         kubectl.apply(digits("running", rounds=MANY_ROUNDS, **spec))
-        two_more_rounds()
+        more_rounds(kubectl, "running")
     finally:
         installation.install()
     installation.kubectl("rollout", "status", "deployment/fedjob-operator")
-    two_more_rounds()
+    more_rounds(kubectl, "running")
 
     # Today's operator now has to start the release's images itself: first beside its running pods, then all.
     kubectl("delete", "pod", "running-client-0-0")
-    two_more_rounds()
-    kubectl.patch(RESOURCE, "running", {"spec": {"suspend": True}})
-    status = kubectl.wait_for_job("running", lambda status: status["phase"] == "Suspended", "Suspended", JOB_SECONDS)
+    more_rounds(kubectl, "running")
+    status = suspend(kubectl, "running")
     assert status["images"]["client"] == images(tag)["client"]
     rounds = committed(status) + 3
     kubectl.patch(RESOURCE, "running", {"spec": {"suspend": False, "rounds": rounds}})

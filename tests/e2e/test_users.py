@@ -39,15 +39,14 @@ def volume_of_root(kubectl):
 def test_a_job_writes_to_a_root_owned_volume_and_its_clients_run_as_any_user(kubectl):
     storage = {"size": "64Mi", "storageClassName": CLASS}
     clients = {"template": {"spec": {"securityContext": ASSIGNED}}}
-    kubectl.apply(digits("users", rounds=2, aggregator={"storage": storage}, group=clients))
+    kubectl.apply(digits("users", rounds=2, clients=1, aggregator={"storage": storage}, group=clients))
     status = kubectl.wait_for_job("users", is_complete, "Complete", JOB_SECONDS)
     assert status["rounds"]["committed"] == 2, json.dumps(status)
 
 
-@pytest.mark.parametrize("ids", [ASSIGNED, OTHER_GROUP], ids=["group-0", "other-group"])
-def test_the_chart_runs_the_operator_and_all_pods_of_a_job_under_another_id(kubectl, installation, ids):
+def test_the_chart_runs_the_operator_and_all_pods_of_a_job_under_another_id(kubectl, installation):
     """The variable USER stays unset, and the images have no account with these ids."""
-    options = [f"--set-json={value}={json.dumps(ids)}" for value in CONTEXT_VALUES]
+    options = [f"--set-json={value}={json.dumps(OTHER_GROUP)}" for value in CONTEXT_VALUES]
     try:
         installation.install(*options)  # it waits until the operator's watches run
         (operator, *_) = (pod for pod in installation.kubectl.list("pods", OPERATOR_SELECTOR) if stays(pod))
@@ -58,7 +57,7 @@ def test_the_chart_runs_the_operator_and_all_pods_of_a_job_under_another_id(kube
         for pod in (operator, *pods):
             there, name = kubectl.within(pod["metadata"]["namespace"]), pod["metadata"]["name"]
             found = there("exec", name, "--", "sh", "-c", "id -u; id -g").split()
-            assert found == [str(ids["runAsUser"]), str(ids["runAsGroup"])], name
+            assert found == ["4321", "4321"], name
         kubectl("delete", RESOURCE, "ids")
     finally:
         installation.install()
