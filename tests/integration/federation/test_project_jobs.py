@@ -77,7 +77,7 @@ def test_a_kill_in_a_round_neither_loses_nor_repeats_an_analysis(team, expected,
 
 def test_one_sites_refusal_is_raised_with_its_cause(team):
     team.agents["south"].command("reject", "heart-risk", "--researcher", "student")
-    with pytest.raises(fedjob.JobFailedError, match=r"south: refused .*student"):
+    with pytest.raises(fedjob.JobFailedError, match="south: the site has barred student"):
         team.project("student").fit(FORMULA, timeout=100)
     team.agents["south"].command("approve", "heart-risk", "--researcher", "student")
 

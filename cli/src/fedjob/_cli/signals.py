@@ -6,6 +6,7 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+from fedjob_protocol._runtime.event_loop import loop_factory
 from fedjob_protocol._runtime.system import IS_UNIX, STOP_SIGNALS
 
 Result = TypeVar("Result")
@@ -17,7 +18,6 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
     Raises:
         KeyboardInterrupt: If it was cancelled.
     """
-    from fedjob._engine.loop import loop_factory  # noqa: PLC0415 - slow, and most callers of this module have no loop
 
     async def main() -> Result:
         # asyncio cancels the main task only on SIGINT, so the other signals raise that one.

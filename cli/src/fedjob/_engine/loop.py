@@ -43,15 +43,6 @@ class Directing(Protocol):
         ...
 
 
-def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return the fastest event loop of this system."""
-    try:
-        import uvloop  # noqa: PLC0415 - not available on all systems
-    except ImportError:
-        return None
-    return uvloop.new_event_loop
-
-
 def _check_delivery(status: FederatedJobStatus, before: FederatedJobStatus, folder: Path) -> None:
     """Interrupt a run that cannot write its results: new credentials need a new process. It can be resumed."""
     results = status.results

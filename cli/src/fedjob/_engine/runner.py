@@ -11,11 +11,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, nullcontext
 from typing import Final
 
-from fedjob._engine.loop import loop_factory
 from fedjob._errors import JobStoppedError, ProgramError
 from fedjob._local.folder import RunFolder
 from fedjob._observer import observed_thread, observer
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._runtime.event_loop import loop_factory
 from fedjob_protocol._runtime.forkserver import ForkServer
 
 WAKE_SECONDS: Final = 0.2

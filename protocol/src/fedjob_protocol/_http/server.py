@@ -27,8 +27,8 @@ from fedjob_protocol._http.application import RECEIVED_KEY
 from fedjob_protocol._http.metrics import serve_metrics
 from fedjob_protocol._http.threaded_server import MAX_HEAD_BYTES
 from fedjob_protocol._runtime import process
+from fedjob_protocol._runtime.event_loop import loop_factory
 from fedjob_protocol._runtime.options import ServerSettings
-from fedjob_protocol._runtime.system import IS_UNIX
 
 REQUEST_SECONDS: Final = 30.0
 LINGER_SECONDS: Final = 10.0
@@ -210,12 +210,9 @@ class HttpServer(uvicorn.Server):
 
     @override
     def run(self, sockets: list[socket.socket] | None = None) -> None:
-        if IS_UNIX:
-            super().run(sockets)
-            return
         # Windows' default loop reads ahead, and fails if an upload's buffer is full. After one failed accept, it also
         # closes the listening socket.
-        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        with asyncio.Runner(loop_factory=loop_factory() or asyncio.SelectorEventLoop) as runner:
             runner.run(self.serve(sockets))
 
     @override

@@ -41,8 +41,7 @@ CLIENT_MODULES: Final = (
     "fedjob_client._command",
     "fedjob_client._checks.proposals",
     "uvicorn.lifespan.on",
-    "uvicorn.loops.auto",
-    "uvicorn.loops.uvloop",
+    "uvloop",
     "encodings.idna",
 )
 PROGRAM_MODULES: Final = ("fedjob_aggregator._command", *CLIENT_MODULES)
