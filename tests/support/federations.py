@@ -12,6 +12,7 @@ import yaml
 
 from fedjob._errors import FedjobError
 from fedjob._federation.hub import find_hub
+from tests.support.forks.starts import is_launcher
 from tests.support.outside import HandStarted
 from tests.support.runs import FEDJOB, PROGRAMS, assert_gone, environment, fedjob, live_run, write_manifest
 from tests.support.tcp_ports import free_port
@@ -76,7 +77,8 @@ class Daemon:
 
     def children(self):
         with suppress(psutil.NoSuchProcess):
-            return psutil.Process(self.process.pid).children(recursive=True) if self.process.poll() is None else []
+            family = psutil.Process(self.process.pid).children(recursive=True) if self.process.poll() is None else []
+            return [child for child in family if not is_launcher(child)]
         return []
 
     def suspend(self):

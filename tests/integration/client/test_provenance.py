@@ -30,8 +30,9 @@ class Editing:
         return {"w": np.zeros(1, np.float32)}
 
     def train(self, params, config):
-        if (order := Path(f"{self.site}-{config.round}")).exists():
-            for file in map(Path, order.read_text().split()):
+        folder = Path(__file__).resolve().parent  # each client works in a folder of its own
+        if (order := folder / f"{self.site}-{config.round}").exists():
+            for file in map(folder.joinpath, order.read_text().split()):
                 file.write_text(file.read_text().replace("2020", "2021"))
             order.unlink()
             os._exit(137)

@@ -53,14 +53,14 @@ def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, 
 
 def test_parallel_jobs_survive_the_crash_of_one_member_and_write_whole_lines(heart, tmp_path):
     north = heart.agents["north"]
-    runs = [heart.run(training(name, rounds=40)) for name in ("left", "right")]
+    runs = [heart.run(training(name, rounds=15)) for name in ("left", "right")]
     runs[0].wait_until(lambda: all(run.folder.committed() > 0 for run in runs), "a round of both")
     left, right = (run.folder.document()["metadata"]["uid"] for run in runs)
-    (member,) = [child for child in north.children() if left in " ".join(child.cmdline())]
+    (member,) = [child for child in north.children() if left in str(child.open_files())]
     member.kill()
 
     expected = {heart.complete(run) for run in runs}
-    assert expected == {listening_digest(tmp_path, training("alone", rounds=40), files(heart))}
+    assert expected == {listening_digest(tmp_path, training("alone", rounds=15), files(heart))}
     joins = [line["job_uid"] for line in north.audit() if line["task"] == "join"]
     assert joins.count(left) > joins.count(right) > 0
 

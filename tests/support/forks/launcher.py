@@ -20,7 +20,7 @@ from fedjob_client.settings import prepare_environment
 from fedjob_protocol._lazy_model import build_models
 from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
 from fedjob_protocol._runtime.forkserver import PR_SET_PDEATHSIG, PROGRAM_MODULES
-from tests.support.forks.starts import PRELOAD_VARIABLE, Launcher, forking
+from tests.support.forks.starts import LAUNCHER_NAME, PRELOAD_VARIABLE, Launcher, forking
 
 PRELOADED = (
     *PROGRAM_MODULES,
@@ -45,8 +45,10 @@ PRELOADED = (
     "fedjob_client._federation.loop",
     "fedjob_client._federation.joining",
     "fedjob_client._federation.offer.profiling",
+    "fedjob_client._federation.approval.review",
+    "fedjob_client._cohort.program",
+    "fedjob_client._program.hosted",
     "fedjob_aggregator._federation.server",
-    "uvicorn.loops.auto",
     "httptools",
     "rich.console",
     "jinja2",
@@ -125,6 +127,7 @@ def _own_launcher(streams):
     if os.fork() == 0:
         try:
             os.setsid()
+            _rename(LAUNCHER_NAME)
             for descriptor in (ours.detach(), *streams):
                 os.close(descriptor)
             serve(theirs, for_test=False)
@@ -134,13 +137,18 @@ def _own_launcher(streams):
     return Launcher(ours)
 
 
+def _rename(name):
+    Path("/proc/self/comm").write_text(name)
+
+
 def _become(request, streams, *, for_test):
     """Run a program, and end as the interpreter would."""
     code = 1
     try:
         if for_test:  # the programs of a command have to end by their own lifeline
             ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-        with forking(_own_launcher(streams) if request["module"] == "fedjob" else None):
+        starts_programs = request["module"] == "fedjob" or "join" in request["arguments"]
+        with forking(_own_launcher(streams) if starts_programs else None):
             _take_over(request, streams)
             runpy.run_module(request["module"], run_name="__main__", alter_sys=True)
         code = 0
@@ -165,6 +173,7 @@ def _take_over(request, streams):
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
         os.close(stream)
+    _rename("python")
     os.environ.clear()
     os.environ.update(request["environment"])
     os.chdir(request["folder"])

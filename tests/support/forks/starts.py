@@ -13,8 +13,10 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+import psutil
 
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol.config import ONE_THREAD
@@ -22,6 +24,8 @@ from fedjob_protocol.config import ONE_THREAD
 PR_SET_CHILD_SUBREAPER = 36
 PRELOAD_VARIABLE = "TEST_LAUNCHER_MODULES"
 """Further modules for the launcher to import, separated by spaces."""
+LAUNCHER_NAME = "launcher"
+"""The process name of a command's own launcher, which is among its children."""
 SCRIPTS = {str(Path(sys.executable).with_name(name)): name.replace("-", "_") for name in ("fedjob", "fedjob-client")}
 _start_cold = subprocess.Popen._execute_child
 _SIGNATURE = inspect.signature(_start_cold)
@@ -40,6 +44,13 @@ def program_of(words: Sequence[str]) -> tuple[str, Sequence[str]] | None:
 def is_forked(words: Sequence[str]) -> bool:
     """Return whether a command goes to a launcher, whose programs end with the test process."""
     return subprocess.Popen._execute_child is not _start_cold and program_of(words) is not None
+
+
+def is_launcher(process: psutil.Process) -> bool:
+    """Return whether a child of a command is its launcher."""
+    with suppress(psutil.NoSuchProcess):
+        return process.name() == LAUNCHER_NAME
+    return False
 
 
 class Launcher:

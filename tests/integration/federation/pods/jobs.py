@@ -148,7 +148,7 @@ class Gate:
 
 def member_of(agent):
     """Return the process of a site's only member."""
-    (member,) = psutil.Process(agent.process.pid).children()
+    (member,) = [child for child in agent.children() if child.ppid() == agent.process.pid]
     return member
 
 
