@@ -29,6 +29,7 @@ def run(subject, fate, root, *, stateless):
     return cells.run(subject, cells.Cell("host", "plain", fate), root, rounds_before_kill=0, **fields)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("name", "fate"), CASES)
 def test_shared_clients_give_what_fixed_ones_give(name, fate, tmp_path, tmp_path_factory):
     def fixed(folder):

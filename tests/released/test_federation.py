@@ -53,6 +53,7 @@ def test_the_history_allows_the_same_rows_but_not_one_fewer(folder):
     assert "allowSimilarRows" in refused.stdout + refused.stderr
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(
     "old", ["", *(pytest.param(names, marks=pytest.mark.slow) for names in ("hub lake", "north south"))]
 )

@@ -54,6 +54,7 @@ def test_a_resumed_run_ends_with_the_undisturbed_digest(release, stored, name, l
     assert ask(stored, "verify", name)["digest"] == release.read("stored/expected.json")["undisturbed"][name]
 
 
+@pytest.mark.matrix
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("old", [None, *(pytest.param(side, marks=pytest.mark.slow) for side in ("server", "member"))])
 def test_a_server_and_a_site_continue_whichever_of_them_is_upgraded(release, stored, old):

@@ -2,7 +2,7 @@
 
 The sample has every value of every parameter at least once, and at least a twelfth of the cases. The parameters ``nth``
 and ``seed`` only count through cases, so their values need not all occur. If some cases are ``slow``, the others
-always run. Tests that are marked ``huge`` are left out.
+always run. Tests that are marked ``huge`` are left out. A test that loops over seeds or steps uses `sampled`.
 """
 
 import hashlib
@@ -26,6 +26,13 @@ def sample(cases, always=()):
         missing -= values[best]
     lacking = max(len(cases) // SHARE, 1) - len(chosen)
     return chosen.union([name for name in shuffled if name not in chosen][: max(lacking, 0)])
+
+
+@pytest.fixture(scope="session")
+def sampled(pytestconfig):
+    """A function that returns every fourth of a list of cases, or all with ``--whole``."""
+    stride = 1 if pytestconfig.getoption("--whole") else 4
+    return lambda cases: list(cases)[::stride]
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m, so that all suites share one sample

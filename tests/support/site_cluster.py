@@ -110,8 +110,8 @@ class Pod:
         assert program == "python"
         with (self.folder / f"{container['name']}.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [sys.executable, *arguments], cwd=self.folder / "root", env=variables, stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, start_new_session=True,
+                [sys.executable, "-P", *arguments], cwd=self.folder / "root", env=variables,
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
         self.states[container["name"]] = {"running": {"startedAt": now()}}
         if container is self.containers[-1]:

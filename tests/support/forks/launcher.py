@@ -47,6 +47,7 @@ PRELOADED = (
     "fedjob_client._federation.offer.profiling",
     "fedjob_client._federation.approval.review",
     "fedjob_client._cohort.program",
+    "fedjob_client._pods.program",
     "fedjob_client._program.hosted",
     "fedjob_aggregator._federation.server",
     "httptools",

@@ -10,8 +10,8 @@ schedule and a minimal set of faults. Reproduce it with ``play(setting, seed, ba
 Schedules use plain seeds because Hypothesis took three times as long per schedule and found fewer bugs in the same
 number of schedules (it never found the missing term fence). `tests.support.world.simulation` provides shrinking.
 
-FEDJOB_MODEL_CHECK_SCHEDULES sets the number of schedules in a regular run. ``make test-slow`` runs twice as many
-additional schedules, and breaks each rule in turn to check that some schedule detects it.
+FEDJOB_MODEL_CHECK_SCHEDULES sets the number of schedules with ``--whole``. The last tests break each rule in turn, to
+check that some schedule detects it.
 """
 
 import os
@@ -53,9 +53,7 @@ from tests.support.world.world import (
 
 pytestmark = pytest.mark.timeout(900)  # the number of steps is limited; a timeout would look like a job that hangs
 CLUSTER: Final = Platform(images=Images(client="client:1", aggregator="aggregator:1"))
-SCHEDULES: Final = int(os.environ.get("FEDJOB_MODEL_CHECK_SCHEDULES", "520"))
-FURTHER: Final = 2
-"""Multiplier for the number of schedules in the long run: 1,560 in all."""
+SCHEDULES: Final = int(os.environ.get("FEDJOB_MODEL_CHECK_SCHEDULES", "1560"))
 
 
 def unclaimed() -> JobBuilder:
@@ -161,23 +159,15 @@ def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_every_round_is_committed_once_under_any_faults(which):
+def test_every_round_is_committed_once_under_any_faults(which, pytestconfig):
     baseline = undisturbed(which)
     seen = set[str]()
-    for seed in range((1 + FURTHER) * len(SEEDS)):
-        if seed not in SEEDS and which.reaches <= seen:
+    for seed in SEEDS:
+        if seed >= 12 and which.reaches <= seen and not pytestconfig.getoption("--whole"):
             break  # further seeds are only for rare events
         seen |= {*seen_in(check(which, seed, baseline))}
     missed = which.reaches - seen
     assert not missed, f"no schedule covered: {', '.join(sorted(missed))}"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_every_round_is_committed_once_in_the_long_run(which):
-    baseline = undisturbed(which)
-    for seed in range(len(SEEDS), (1 + FURTHER) * len(SEEDS)):
-        check(which, seed, baseline)
 
 
 @pytest.mark.costly
@@ -267,7 +257,7 @@ def failed(which: Setting, seed: int, baseline: Outcome, **rules) -> FailedSched
 
 def first_failure(**rules) -> FailedScheduleError | None:
     """Explain the first of the schedules above that fails with a broken rule; return ``None`` if all pass."""
-    for which in SETTINGS:
+    for which in reversed(SETTINGS):  # the last has late requests, which most rules guard against
         baseline = undisturbed(which)
         for seed in SEEDS:
             if error := failed(which, seed, baseline, **rules):

@@ -103,10 +103,10 @@ def faults_after(commits, rng):
 @pytest.mark.costly
 @pytest.mark.parametrize("schedules", [1, pytest.param(20, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("name", JOBS)
-def test_results_are_written_whatever_fails(name, schedules):
+def test_results_are_written_whatever_fails(name, schedules, sampled):
     which = delivering(name)
     baseline = undisturbed(which)
-    for seed in range(schedules):
+    for seed in sampled(range(schedules)):
         check(which, seed, baseline, faults=partial(faults_after, 0 if seed % 3 == 1 else 2))
 
 

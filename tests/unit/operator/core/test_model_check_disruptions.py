@@ -45,9 +45,9 @@ SETTINGS = [
 @pytest.mark.costly
 @pytest.mark.parametrize("schedules", [1, pytest.param(30, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_a_job_that_allows_no_failure_survives_any_evictions(which, schedules):
+def test_a_job_that_allows_no_failure_survives_any_evictions(which, schedules, sampled):
     platform = replace(CLUSTER, kept_pods=3)
     which = replace(which, platform=platform, world=SpotWorld, faults=disruptions, behaviour=Behaviour(train_seconds=5))
     baseline = undisturbed(which)
-    outcomes = [check(which, seed, baseline) for seed in range(schedules)]
+    outcomes = [check(which, seed, baseline) for seed in sampled(range(schedules))]
     assert any(outcome.status.stopped_pods for outcome in outcomes)

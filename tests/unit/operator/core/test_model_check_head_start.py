@@ -69,8 +69,8 @@ def test_the_clients_do_not_wait_for_the_evaluator():
 
 @pytest.mark.costly
 @each_setting
-@pytest.mark.parametrize("seeds", [range(3), pytest.param(range(3, 60), marks=pytest.mark.slow)], ids=["few", "many"])
-def test_faults_change_nothing(which, seeds):
+@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 60), marks=pytest.mark.slow)], ids=["few", "many"])
+def test_faults_change_nothing(which, seeds, sampled):
     baseline = in_order(lambda: undisturbed(which))
-    outcomes = [check(which, seed, baseline) for seed in seeds]
+    outcomes = [check(which, seed, baseline) for seed in sampled(seeds)]
     assert any(outcome.faults for outcome in outcomes)

@@ -108,6 +108,6 @@ def test_a_job_survives_random_faults(fixed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("crash", CRASHES)
-def test_a_job_survives_a_crash_at_any_step(crash, fixed):
-    for faults in single_crashes(SHARED, crash, STRIDE):
+def test_a_job_survives_a_crash_at_any_step(crash, fixed, sampled):
+    for faults in sampled(single_crashes(SHARED, crash, STRIDE)):
         assert check(SHARED, 0, fixed, faults=faults).faults

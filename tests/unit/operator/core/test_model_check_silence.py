@@ -204,11 +204,11 @@ def test_a_party_stays_named_through_a_restart(outage, prepared):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["masks", "plain", "masked hosts", "turns", "survey", "masked survey"])
-def test_only_a_seal_makes_a_job_wait_for_a_party_that_freezes_at_any_moment(name, prepared):
+def test_only_a_seal_makes_a_job_wait_for_a_party_that_freezes_at_any_moment(name, prepared, sampled):
     which, _ = prepared(name)
     counting, _ = played(which, Freeze(client=VICTIM, nth=0))
     left_out = 0
-    for nth in range(1, min(counting.messages, 22)):
+    for nth in sampled(range(1, min(counting.messages, 22))):
         world, _ = played(which, Freeze(client=VICTIM, nth=nth))
         if has_waited(world):
             assert any(SEALED in entry.message for entry in world.named), (nth, world.named)
@@ -218,9 +218,9 @@ def test_only_a_seal_makes_a_job_wait_for_a_party_that_freezes_at_any_moment(nam
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["masks", "plain", "masked hosts", "masked survey"])
-def test_a_job_survives_crashes_while_a_party_is_frozen(name, prepared):
+def test_a_job_survives_crashes_while_a_party_is_frozen(name, prepared, sampled):
     which, baseline = prepared(name)
-    for seed in range(SCHEDULES):
+    for seed in sampled(range(SCHEDULES)):
         rng = Random(seed)
         freeze = Freeze(client=VICTIM, nth=rng.randint(1, 18), seconds=rng.uniform(50, 200))
         world = FreezingWorld(which, seed, faults=many_crashes, freeze=freeze)

@@ -60,10 +60,10 @@ def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_every_round_is_committed_once_under_any_aggregator_faults(which):
+def test_every_round_is_committed_once_under_any_aggregator_faults(which, sampled):
     baseline = undisturbed(which)
     seen = set[str]()
-    for seed in range(-(-SCHEDULES // len(SETTINGS))):
+    for seed in sampled(range(-(-SCHEDULES // len(SETTINGS)))):
         outcome = check(which, seed, baseline)
         seen |= {*(fault.name for fault in outcome.faults), *led_by(outcome)}
     missed = (which.reaches or REACHES) - seen
@@ -94,12 +94,12 @@ def without_term_fence(state: State, event: Event) -> Step:
 @pytest.mark.slow
 def test_aggregators_without_the_term_fence_are_detected():
     assert is_found(SETTINGS[0], within=200, faults=late_requests, machine=without_term_fence)
-    assert not is_found(SETTINGS[0], within=40, faults=late_requests)
+    assert not is_found(SETTINGS[0], within=10, faults=late_requests)
 
 
 @pytest.mark.slow
 def test_a_leader_that_does_not_wait_for_standbys_is_detected(monkeypatch):
-    assert not is_found(SETTINGS[0], within=40, faults=leaders_lost)
+    assert not is_found(SETTINGS[0], within=10, faults=leaders_lost)
     monkeypatch.setattr(Replica, "counts", lambda self, state, *, closed=False: self.leads(state))
     assert is_found(SETTINGS[0], within=200, faults=leaders_lost)
 

@@ -157,10 +157,10 @@ def test_a_job_survives_a_schedule_of_crashes(name, prepared):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", JOBS)
-def test_a_job_survives_random_faults(name, prepared):
+def test_a_job_survives_random_faults(name, prepared, sampled):
     which, baseline = prepared(name)
     kinds = cycle((which.faults, many_crashes, which.faults, late_requests))
-    outcomes = [check(which, seed, baseline, faults=next(kinds)) for seed in range(2, 2 + SCHEDULES)]
+    outcomes = [check(which, seed, baseline, faults=next(kinds)) for seed in sampled(range(2, 2 + SCHEDULES))]
     assert any(outcome.faults for outcome in outcomes)
 
 

@@ -260,20 +260,21 @@ def test_the_initial_model_is_part_of_the_analysis(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("crash", [*CRASHES, "operator killed at the hub", "hub crashed"])
-def test_a_job_survives_a_crash_at_any_step_without_a_new_approval(crash):
+def test_a_job_survives_a_crash_at_any_step_without_a_new_approval(crash, sampled):
     job = PLAIN.rounds(1).having(privacy=MASKS)
     (first := world_of(job)).run()
-    for nth in range(first.faults.opportunities[crash] - 1, 0, -1 if "hub" in crash else -STRIDE):
+    steps = range(first.faults.opportunities[crash] - 1, 0, -1 if "hub" in crash else -STRIDE)
+    for number, nth in enumerate(sampled(steps)):
         world = world_of(job, faults=exactly([Fault(crash, nth)]))
-        world.shares_machine = nth % 2 == 0
+        world.shares_machine = number % 2 == 0
         assert completed(world, 1).faults
         assert world.hub.digests == first.hub.digests
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"privacy": MASKS}, {"aggregator": {"replicas": 3}}], ids=str)
-def test_a_job_survives_random_faults(settings):
+def test_a_job_survives_random_faults(settings, sampled):
     faults = partial(draw_faults, rates=WHOLE_RATES | {"hub crashed": 0.03, "operator killed at the hub": 0.03})
-    worlds = [world_of(PLAIN.having(**settings), seed, faults) for seed in range(SCHEDULES)]
+    worlds = [world_of(PLAIN.having(**settings), seed, faults) for seed in sampled(range(SCHEDULES))]
     assert sum(len(completed(world).faults) for world in worlds)
     assert {len(world.hub.digests) for world in worlds} == {1}

@@ -109,6 +109,7 @@ def test_waiting_for_a_later_pod_costs_neither_attempts_nor_deadlines(step, priv
     assert_cost_nothing(world)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("privacy", [None, MASKS])
 @pytest.mark.parametrize("step", [None, training, evaluation])
@@ -165,6 +166,7 @@ def test_sites_that_never_have_a_gpu_at_the_same_time_finish_their_round(privacy
     assert_cost_nothing(world)
 
 
+@pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.parametrize("privacy", [None, MASKS])
 @pytest.mark.parametrize("lost", ["operator", "aggregator", "hub", "agent"])
