@@ -50,10 +50,7 @@ def join(stack, folder, invitation):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    "goes_on", [pytest.param(False, id="first"), pytest.param(True, id="all", marks=pytest.mark.slow)]
-)
-def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path, goes_on):
+def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path):
     home, sites = tmp_path / "coordinator", [tmp_path / name for name in SITES]
     with ExitStack() as stack:
         serve = SERVE.replace("heart.example.org:9443", f"localhost:{free_port()}")
@@ -92,8 +89,6 @@ def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path
             (age,) = (item for item in report["coefficients"] if item["term"] == "age")
             assert (age["estimate"], age["standardError"]) == pytest.approx((pooled.params.age, pooled.bse.age))
             assert report["privacy"]["minParties"] >= 3
-        if not goes_on:
-            return
 
         assert "kg" in shell(POLICY, sites[0])
         shell(SUBMIT, home)

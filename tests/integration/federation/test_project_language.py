@@ -3,16 +3,14 @@
 import pytest
 
 import fedjob
-from tests.support.federations import SITES
 from tests.support.projects import made_up_files, served_project
 
 pytestmark = pytest.mark.slow
 NAMED = {"cubed": "(age / 50)^3", "load": "cubed + weight / 70"}
 
 
-@pytest.mark.parametrize("sites", [2, 3])
-def test_an_expression_runs_once_the_stewards_have_read_it(tmp_path, sites):
-    files = made_up_files(tmp_path, SITES[:sites])
+def test_an_expression_runs_once_the_stewards_have_read_it(tmp_path):
+    files = made_up_files(tmp_path)
     with served_project(tmp_path, files) as team:
         project = team.project()
         with pytest.raises(fedjob.JobFailedError, match=r"load is not among the forms.*project\.yaml"):

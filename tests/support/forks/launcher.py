@@ -61,7 +61,7 @@ PRELOADED = (
 )
 READ_ON_IMPORT = ("PYTHON", "NUMBA_", "OMP_", "OPENBLAS_", "MKL_", "NPY_", "LD_", "LC_", "LANG", "TZ", "SSL_")
 """Prefixes of the variables that a forked program would get too late."""
-APPLIED_LATER = ("PYTHONPATH", "PYTHONIOENCODING", "PYTHONUNBUFFERED")
+APPLIED_LATER = ("PYTHONPATH", "PYTHONIOENCODING", "PYTHONUNBUFFERED", "NUMBA_CACHE_DIR")
 
 
 def main():
@@ -148,7 +148,7 @@ def _become(request, streams, *, for_test):
     try:
         if for_test:  # the programs of a command have to end by their own lifeline
             ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-        starts_programs = request["module"] == "fedjob" or "join" in request["arguments"]
+        starts_programs = request["module"] == "fedjob" or not {"join", "approve"}.isdisjoint(request["arguments"])
         with forking(_own_launcher(streams) if starts_programs else None):
             _take_over(request, streams)
             runpy.run_module(request["module"], run_name="__main__", alter_sys=True)
