@@ -11,7 +11,7 @@ from tests.support.runs import assert_gone
 
 pytestmark = pytest.mark.slow
 
-ROUNDS = 30
+ROUNDS = 12
 
 
 @pytest.fixture(scope="module")

@@ -5,12 +5,28 @@ import json
 import pytest
 
 from fedjob_protocol._federation.routes import PASS_VARIABLE
-from tests.integration.federation.pods.jobs import IMAGE, KINDS, Gate, job, member_of, outcome, wait_for_reason
+from tests.integration.federation.pods.jobs import (
+    IMAGE,
+    KINDS,
+    PODS,
+    Gate,
+    federation,
+    job,
+    member_of,
+    outcome,
+    wait_for_reason,
+)
 from tests.support.runs import assert_gone
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_pods_give_the_model_of_processes_and_no_secret_to_the_code(heart, in_processes, kind):
+@pytest.mark.cold
+def test_pods_give_the_model_of_processes_and_no_secret_to_the_code(tmp_path, in_processes):
+    with federation(tmp_path, PODS) as heart:
+        for kind in KINDS:
+            check_model_and_secrets(heart, in_processes, kind)
+
+
+def check_model_and_secrets(heart, in_processes, kind):
     north, cluster = heart.agents["north"], heart.clusters["north"]
     pods_before = len(cluster.trainers())
     with Gate(heart, "north", "training-2") as in_pod, Gate(heart, "east", "training-2") as in_process:
