@@ -9,7 +9,7 @@ BEFORE_AND_AFTER = ("before", "after")
 STEPS = {
     ALL_OF_THREE.name: {
         "start": (("before",), 1),
-        "open": (BEFORE_AND_AFTER, 4),
+        "open": (BEFORE_AND_AFTER, 6),
         "claim": (BEFORE_AND_AFTER, 1),
         "receive": (BEFORE_AND_AFTER, 10),
         "fold": (BEFORE_AND_AFTER, 9),
@@ -63,6 +63,8 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
     fault = Fault(program="aggregator", point=point, when=when, nth=nth)
     # An upload has as many pieces as reads of its socket, so only one of them is certain.
     calls = undisturbed(JOBS[job]).count("receive" if point == "piece" else point, program="aggregator")
+    if point == "open":  # a round is opened twice if the evaluator is slow enough for a head start
+        calls = JOBS[job].spec["rounds"] + 1
     disturbed("aggregator killed", JOBS[job], fault, may_miss=nth > calls or point == "answer")
 
 
@@ -70,4 +72,6 @@ def test_a_round_whose_aggregator_is_killed_is_retried_and_committed_once(
 def test_every_step_of_an_undisturbed_round_is_covered(undisturbed, job):
     base = undisturbed(JOBS[job])
     seen = {point: base.count(point, program="aggregator") for point in STEPS[job] if point not in ("piece", "answer")}
+    if "open" in seen:
+        assert JOBS[job].spec["rounds"] < seen.pop("open") <= STEPS[job]["open"][1]
     assert seen == {point: STEPS[job][point][1] for point in seen}

@@ -98,9 +98,9 @@ def test_an_update_that_is_sent_twice_counts_once(disturbed, nth):
 
 def test_an_update_for_an_older_attempt_is_rejected_and_never_aggregated(disturbed):
     faults = [
-        Fault(program="aggregator", point="fold", nth=4),  # the first of round 2
+        Fault(program="aggregator", point="fold", nth=11),  # the first of round 2
         Fault(program="client-1", point="upload", when="older", calls=100),
     ]
-    outcome = disturbed("upload sent wrongly", ALL_OF_THREE, *faults)
+    outcome = disturbed("upload sent wrongly", ALL_OF_TEN, *faults)  # no head start, which would use up no attempt
     assert outcome.evidence.rounds[2].attempt == 2
     assert outcome.answers("upload for the attempt before") == ["stale-attempt"]

@@ -94,7 +94,7 @@ POINTS: Final[Mapping[str, Point]] = {
     "next query": Point(AGGREGATOR, "fedjob_protocol._steps.step:RoundStep.next_query"),
     "answer": Point(AGGREGATOR, "starlette.responses:Response.__call__", flushes=True),
     # A client
-    "fetch": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.fetch"),
+    "fetch": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer._download"),
     "survey": Point(CLIENT, "fedjob_client._tasks.answering_site:AnsweringSite.summary"),
     "train": Point(CLIENT, "fedjob_client._tasks.training:train"),
     "query": Point(CLIENT, "fedjob_protocol._steps.step:RoundStep.answer_query"),
@@ -334,8 +334,10 @@ Original = Callable[..., Awaitable[Any]]
 
 async def _half(armed: ArmedFault, _notes: Notes, _original: Original, arguments: Any, _named: Any) -> None:
     """Send half of an update, then die."""
-    blocks, writer = arguments
-    for block in blocks._value:
+    from fedjob_client._tasks.transfer.body import blocks_of  # noqa: PLC0415 - of clients only
+
+    payload, writer = arguments
+    async for block in blocks_of(payload._value):
         await writer.write(block[: len(block) // 2])
     await _flush(is_needed=True)
     armed.trigger()
