@@ -40,6 +40,7 @@ def test_a_study_in_turns_survives_its_operator_and_gives_the_same_results(clust
 
     status = cluster.until_phase(namespace, "study", "Complete")
     assert status["metrics"]
-    for field in ("model", "metrics", "survey", "warnings"):
-        assert status.get(field) == expected.get(field), field
+    for field in ("model", "metrics", "survey"):
+        assert status[field] == expected[field], field
+    assert [warning["reason"] for warning in status["warnings"]] == ["GpuUnused"]  # the GPU is fake
     assert tracebacks(first) + tracebacks(second) == []
