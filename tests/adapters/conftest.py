@@ -7,13 +7,21 @@ from pathlib import Path
 
 import pytest
 
+from fedjob._engine.preloading import GPU_DEVICES
+from tests.support.forks.starts import PRELOAD_VARIABLE
+
 os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
+os.environ["HF_HUB_OFFLINE"] = "1"
 os.environ["MLFLOW_DISABLE_TELEMETRY"] = "true"
 
 # The environment of `make test-lowest` has no Flower.
 with warnings.catch_warnings(), suppress(ModuleNotFoundError):
     warnings.simplefilter("ignore")  # its dependencies warn about each other on import
     import flwr.serverapp  # noqa: F401
+
+# If an import started a real card's driver, no forked program could use it.
+if not any(Path(device).exists() for device in GPU_DEVICES):
+    os.environ[PRELOAD_VARIABLE] = "torch torch._dynamo transformers.modeling_utils peft timm"
 
 HERE = Path(__file__).resolve().parent
 

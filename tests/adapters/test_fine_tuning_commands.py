@@ -4,6 +4,7 @@ import html
 import json
 import re
 import runpy
+import shlex
 import subprocess
 from contextlib import chdir
 
@@ -15,7 +16,7 @@ from tokenizers import Tokenizer, models, pre_tokenizers
 import fedjob
 from tests.integration.steering import invoke
 from tests.support.repository import ROOT, blocks
-from tests.support.runs import environment
+from tests.support.runs import FEDJOB, environment
 
 _, PICTURES, APPLY, NOTES, CHAT = blocks(ROOT / "docs/training/fine-tuning.md", "sh")
 BRIEFLY = "--set spec.rounds=2 --set spec.training.learningRate=0.003"
@@ -44,7 +45,8 @@ def follow(block, folder, extra=BRIEFLY):
     """Run the commands of a block with the tiny base, and return what each has printed."""
     printed = []
     for line in re.split(r"\n| && ", block.strip()):
-        command = ["bash", "-euc", re.sub(r"--base \S+", f"--base base {extra}", line)]
+        program, *words = shlex.split(re.sub(r"--base \S+", f"--base base {extra}", line))
+        command = [FEDJOB, *words] if program == "fedjob" else ["bash", "-euc", line]
         done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         printed.append(done.stdout)

@@ -17,6 +17,7 @@ def test_the_names_of_the_adapters_are_kept(release):
     assert broken((release.folder / "adapters.txt").read_text().splitlines(), adapter_surface(ROOT)) == []
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize(("release", "name"), EXAMPLES, ids=str)
 def test_an_example_gives_the_released_digest(release, name, tmp_path):
     assert_released_digest(release, name, tmp_path)

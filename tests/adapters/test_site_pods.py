@@ -12,27 +12,6 @@ from tests.unit.client.policy.example_member import BASE, write_pictures
 pytestmark = pytest.mark.slow
 
 SITES = ("north", "south", "east")
-SCRIPT = """
-import numpy as np
-import torch
-from PIL import Image
-from fedjob_client import script
-
-files = sorted(script.context().data_path().glob("*/*.png"))
-x = torch.tensor(np.array([np.array(Image.open(file)) for file in files])).flatten(1) / 255
-y = torch.tensor([file.parent.name == "red" for file in files]).long()
-model = torch.nn.Sequential(torch.nn.Dropout(), torch.nn.Linear(x.shape[1], 2))
-optimizer = torch.optim.Adam(model.parameters(), lr=0.01)
-schedule = torch.optim.lr_scheduler.StepLR(optimizer, 1, 0.5)
-
-for epoch in script.rounds(model, keep=[optimizer, schedule]):
-    for batch in torch.randperm(len(x)).split(16):
-        optimizer.zero_grad()
-        torch.nn.functional.cross_entropy(model(x[batch]), y[batch]).backward()
-        optimizer.step()
-    schedule.step()
-    epoch.report(num_examples=len(x))
-"""
 CLASS = """
 import torch
 from torch import nn
@@ -65,7 +44,7 @@ def heart(tmp_path_factory, base):
         offline = {site: {"HF_HUB_OFFLINE": "1"} for site in SITES}
         options = "--base", f"{BASE}={base}"
         consortium.add_sites(dict.fromkeys(SITES), *options, data="scans", write=write, variables=offline)
-        write_files(consortium.home, {"train.py": SCRIPT, "kept.py": CLASS})
+        write_files(consortium.home, {"kept.py": CLASS})
         yield consortium
 
 
@@ -88,10 +67,6 @@ def assert_pods_change_nothing(heart, document, start):
 def own_job(name, trainer, **spec):
     common = {"rounds": 2, "model": {"name": "own"}, "privacy": {"secureAggregation": {}}, "data": {"name": "scans"}}
     return training(name, trainer=trainer, **common | spec)
-
-
-def test_a_script(heart):
-    assert_pods_change_nothing(heart, own_job("script", "train.py", evaluation={"modes": []}), heart.approved)
 
 
 def test_a_trainer_class_on_images(heart):

@@ -59,7 +59,7 @@ PRELOADED = (
     "fedjob._page.data",
     "tests.support.faults.armed",
 )
-READ_ON_IMPORT = ("PYTHON", "NUMBA_", "OMP_", "OPENBLAS_", "MKL_", "NPY_", "LD_", "LC_", "LANG", "TZ", "SSL_")
+READ_ON_IMPORT = ("PYTHON", "NUMBA_", "OMP_", "OPENBLAS_", "MKL_", "NPY_", "LD_", "LC_", "LANG", "TZ", "SSL_", "HF_")
 """Prefixes of the variables that a forked program would get too late."""
 APPLIED_LATER = ("PYTHONPATH", "PYTHONIOENCODING", "PYTHONUNBUFFERED", "NUMBA_CACHE_DIR")
 
