@@ -31,6 +31,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(900, func_only=True))
 
 
+@pytest.fixture(autouse=True)
+def _kernels_of_pods(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let local runs choose their numerical kernels as pods do, so that both round alike."""
+    for name in [name for name in os.environ if name.startswith(("OPENBLAS_", "MKL_", "ATEN_", "NPY_"))]:
+        monkeypatch.delenv(name)
+
+
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[str]:
     """Provide a kind cluster's name: KIND_CLUSTER_NAME, or a cluster created for the session."""

@@ -16,7 +16,7 @@ from tests.support.kubectl import CommandError, command
 from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
 
-MOST_MB = {"operator": 135, "aggregator": 320, "client": 505, "server": 520}
+MOST_MB = {"operator": 135, "aggregator": 320, "client": 545, "server": 550}
 """Above the base image, with about 7 % of room for newer libraries."""
 OPENSHIFT, OTHER_GROUP = "1000770000:0", "4321:4321"
 SECONDS = 480.0

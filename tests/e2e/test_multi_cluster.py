@@ -1,7 +1,6 @@
 """docs/operate/multi-cluster.md: the operator and a hub in one cluster, and sites from the chart in another."""
 
 import hashlib
-import os
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -26,8 +25,6 @@ from tests.support.waiting import wait_until
 GUIDE = ROOT / "docs/operate/multi-cluster.md"
 EXAMPLE = ROOT / "examples/37-multi-cluster"
 SECONDS = 2 * JOB_SECONDS
-KERNELS = {name: value for name, value in os.environ.items() if name.startswith(("OPENBLAS_", "MKL_", "ATEN_"))}
-"""This machine's choice of numerical kernels, which pods need in order to round as its processes do."""
 
 CALL = """\
 import os, urllib.request
@@ -200,7 +197,7 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
         site.add_claim("torch", torch_on_node)
         server = site.start_server(image)
         site.run_pod("control", image, "-c", CALL, SERVER=server, CALLER="control")
-        given = variables(PYTHONPATH="/opt/torch", SERVER=server, CALLER="script", **KERNELS)
+        given = variables(PYTHONPATH="/opt/torch", SERVER=server, CALLER="script")
         values = chart_values(image, extraEnv=given)
         site.install(*from_example(home, name), values=values | {"claims": {"torch": {"mountPath": "/opt/torch"}}})
 
