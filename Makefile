@@ -246,8 +246,8 @@ test-platforms: $(VENV)/.dev $(API_SERVER) $(TRAEFIK)
 test-api-faults: $(VENV)/.dev $(API_SERVER)
 	$(BIN)/python -m pytest tests/faults/api $(ARGS)
 
-e2e: $(VENV)/.dev $(ADAPTERS)/.dev $(WEED) $(POSTGRES)/initdb
-	WEED="$(abspath $(WEED))" FEDJOB_TEST_POSTGRES="$(abspath $(POSTGRES))" $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
+e2e: $(VENV)/.dev $(ADAPTERS)/.dev $(WEED)
+	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/e2e --ignore tests/e2e/faults $(ARGS)
 
 # FEDJOB_E2E_WORKERS_COMMAND gives a cluster that you provide its two workers.
 e2e-faults: $(VENV)/.dev

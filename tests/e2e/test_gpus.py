@@ -91,7 +91,7 @@ def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, g
 
 
 def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
-    quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 20}}
+    quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 10}}
     kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))
     kubectl.wait_for_job("job", lambda status: status.get("clients", {}).get("ready") == 2, "both clients", JOB_SECONDS)
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)

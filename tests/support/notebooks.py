@@ -11,14 +11,6 @@ from tests.support.repository import ROOT
 from tests.support.runs import environment
 
 
-def execute_cells(folder, sources, **variables):
-    """Run a new notebook; return the outputs of each cell."""
-    book = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(source) for source in sources])
-    settings = environment(IPYTHONDIR=str(folder), **variables)
-    asyncio.run(NotebookClient(book, timeout=400, allow_errors=True).async_execute(cwd=folder, env=settings))
-    return [cell.outputs for cell in book.cells]
-
-
 def execute_example(folder, *, without=(), **variables):
     """Run the example without the cells that have some tags; return the outputs by the last line of their cell."""
     shutil.copy(ROOT / "examples/60-study/make_data.py", folder)

@@ -163,11 +163,13 @@ REQUESTS_FAIL = [
 ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.key) for case in WATCHES])
 def test_dropped_or_duplicate_watch_events_cause_no_lost_or_repeated_work(judge, case):
     judge(case)
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.key) for case in REQUESTS_FAIL])
 def test_a_temporary_api_server_failure_causes_no_lost_or_repeated_work(judge, case):
     judge(case)

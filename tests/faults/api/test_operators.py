@@ -142,6 +142,7 @@ CASES = [
 ]
 
 
+@pytest.mark.matrix
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.key) for case in CASES])
 def test_two_operators_lose_and_repeat_nothing(judge, case):
     judge(case)
