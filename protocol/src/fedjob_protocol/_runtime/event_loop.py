@@ -6,6 +6,8 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
+from typing_extensions import override
+
 
 @cache
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
@@ -16,6 +18,7 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
         return None
 
     class Loop(uvloop.Loop):
+        @override
         async def create_connection(self, *arguments: Any, sock: socket.socket | None = None, **options: Any) -> Any:
             """Leave the descriptor to libuv alone.
 
