@@ -1,6 +1,7 @@
 """Differential privacy for records with a `TorchTrainer`, in a process of its own: see `record_trainers`."""
 
 import json
+import shutil
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
 from multiprocessing import get_context
@@ -104,7 +105,8 @@ def test_a_module_learns_with_noise(tmp_path, per_pod):
 def test_a_client_whose_gpu_fails_is_replaced(tmp_path):
     group, note = json.dumps({"name": "sites", "replicas": 1, "trainer": f"{TRAINERS}:FailsOnce"}), tmp_path / "note"
     changes = ("--set", f"spec.clientGroups=[{group}]", "--set", "spec.rounds=2", "--dir", "run", "-o", "json")
-    done = fedjob("run", EXAMPLE, *changes, cwd=tmp_path, PYTHONPATH=str(ROOT), FAILURE_NOTE=str(note))
+    job = shutil.copy(EXAMPLE, tmp_path)  # the note is recorded as an output, beside the manifest
+    done = fedjob("run", job, *changes, cwd=tmp_path, PYTHONPATH=str(ROOT), FAILURE_NOTE=str(note))
     assert done.returncode == 0, done.stderr
     failed, first, second = note.read_text().split()
     assert failed != first == second
