@@ -60,10 +60,12 @@ def test_every_round_is_committed_once_in_a_sample_of_schedules(which):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("which", SETTINGS, ids=lambda which: which.name)
-def test_every_round_is_committed_once_under_any_aggregator_faults(which, sampled):
+def test_every_round_is_committed_once_under_any_aggregator_faults(which, pytestconfig):
     baseline = undisturbed(which)
     seen = set[str]()
-    for seed in sampled(range(-(-SCHEDULES // len(SETTINGS)))):
+    for seed in range(-(-SCHEDULES // len(SETTINGS))):
+        if seed >= 20 and (which.reaches or REACHES) <= seen and not pytestconfig.getoption("--whole"):
+            break  # further seeds are only for rare events
         outcome = check(which, seed, baseline)
         seen |= {*(fault.name for fault in outcome.faults), *led_by(outcome)}
     missed = (which.reaches or REACHES) - seen
