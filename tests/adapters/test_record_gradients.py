@@ -49,7 +49,7 @@ def _own_process_state(monkeypatch):
 
 class Noiseless(Mechanism):
     def _noisy_mean(self, total):
-        return total / self._examples
+        return total / self.examples
 
 
 def trainer_of(make=perceptron, x=X, y=Y, collate=None, **methods):
