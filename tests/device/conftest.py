@@ -44,9 +44,14 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _card() -> None:
-    from fedjob_client.torch._device import check_torch_gpu  # noqa: PLC0415 - after the lines above
+    import torch  # noqa: PLC0415 - after the lines above
+
+    from fedjob_client.torch._device import check_torch_gpu  # noqa: PLC0415
 
     check_torch_gpu()  # without a card, all tests fail with its reason
+    # The emulated device computes on the CPU, so its bits depend on the number of threads. Autograd's thread keeps the
+    # number from its first pass, and has to agree with the trainers of later tests.
+    torch.set_num_threads(1)
 
 
 class Witness:

@@ -36,9 +36,8 @@ def trainer_of(monkeypatch):
 
 def assert_same(one, other):
     assert any(array.any() for array in one.delta.values())
-    assert {name: array.tobytes() for name, array in one.delta.items()} == {
-        name: array.tobytes() for name, array in other.delta.items()
-    }
+    assert one.delta.keys() == other.delta.keys()
+    assert [name for name, array in one.delta.items() if array.tobytes() != other.delta[name].tobytes()] == []
     assert (one.metrics, one.num_examples) == (other.metrics, other.num_examples)
 
 
