@@ -160,6 +160,7 @@ def pairs():
 
 
 @pytest.mark.matrix
+@pytest.mark.filterwarnings("ignore:The epoch parameter in")  # SequentialLR of older versions passes it itself
 @pytest.mark.parametrize(("optimizer", "schedule"), list(pairs()))
 def test_optimizers_and_schedules(optimizer, schedule):
     assert_equals_alone(partial(scheduled, OPTIMIZERS[optimizer], SCHEDULES[schedule]))
