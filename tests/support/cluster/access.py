@@ -11,6 +11,8 @@ from urllib.parse import urlencode
 import aiohttp
 import urllib3
 
+from tests.support.waiting import wait_until
+
 Document = dict[str, Any]
 
 JSON = "application/json"
@@ -161,7 +163,13 @@ class Api:
             ApiError: The request failed.
         """
         url = where + (f"?{urlencode(query)}" if query else "")
-        document: Document = self.request(method, url, body, content_type=kind).ok()
+
+        def served() -> Answer | None:
+            # Some time after a change of a CRD, the server answers 429 until it has filled its cache again.
+            answer = self.request(method, url, body, content_type=kind)
+            return None if answer.status == 429 and "initializing" in answer.message else answer
+
+        document: Document = wait_until(served, f"the cache for {where}").ok()
         return document
 
     def create(self, resource: str, namespace: str | None, body: Mapping[str, Any], **query: str) -> Document:

@@ -138,8 +138,6 @@ class Cluster:
 
     def clear_all(self) -> None:
         """Delete the jobs of all namespaces, and wait until they are gone."""
-        # After a change of the CRD, the server answers 429 until it has filled its cache again.
-        wait_until(lambda: self.api.request("GET", path("federatedjobs")).status != 429, "the cache of jobs")
         for job in self.api.list("federatedjobs"):
             self.delete(job["metadata"]["namespace"], job["metadata"]["name"])
         wait_until(lambda: not self.api.list("federatedjobs"), "the end of all jobs")
