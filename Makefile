@@ -201,7 +201,7 @@ test-adapters: $(ADAPTERS)/.dev
 	$(ADAPTERS)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) tests/adapters $(ARGS)
 
 test-device: $(ADAPTERS)/.dev
-	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(QUICK) tests/device $(ARGS)
+	FEDJOB_TEST_DEVICE=emulated $(ADAPTERS)/bin/python -m pytest $(TWO_WORKERS) $(QUICK) tests/device $(ARGS)
 
 test-r: $(VENV)/.dev $(RSCRIPT)
 	RSCRIPT="$(abspath $(RSCRIPT))" $(BIN)/python -m pytest $(BY_FILE) tests/r $(ARGS)
@@ -222,7 +222,7 @@ test-manual: $(VENV)/.dev docs
 	$(BIN)/python -m pytest tests/manual $(ARGS)
 
 test-install: $(VENV)/.dev
-	$(BIN)/python -m pytest $(QUICK) tests/install $(ARGS)
+	$(BIN)/python -m pytest $(TWO_WORKERS) $(QUICK) tests/install $(ARGS)
 
 test-lowest: $(LOWEST)/.dev
 	KUBECONFIG=/dev/null $(LOWEST)/bin/python -m pytest $(TWO_WORKERS) -m "not (slow or public)" \
@@ -238,7 +238,7 @@ test-operator: $(VENV)/.dev $(API_SERVER)
 	$(BIN)/python -m pytest $(BY_FILE) tests/api $(ARGS)
 
 test-chart: $(VENV)/.dev $(API_SERVER)
-	$(BIN)/python -m pytest tests/chart $(ARGS)
+	$(BIN)/python -m pytest $(BY_FILE) tests/chart $(ARGS)
 
 test-platforms: $(VENV)/.dev $(API_SERVER) $(TRAEFIK)
 	TRAEFIK="$(abspath $(TRAEFIK))" $(BIN)/python -m pytest tests/platforms $(ARGS)
