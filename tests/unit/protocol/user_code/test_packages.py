@@ -104,9 +104,10 @@ def test_the_lock_serves_nodes_of_both_architectures(index, pod):
 
 @pytest.fixture
 def image_with_torch(tmp_path, monkeypatch):
-    info = tmp_path / "torch-2.9.0+cpu.dist-info"
-    info.mkdir()
-    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: torch\nVersion: 2.9.0+cpu\n", encoding="utf-8")
+    for name in ("torch", "torchvision"):  # an installed torchvision would ask for another torch
+        info = tmp_path / f"{name}-2.9.0+cpu.dist-info"
+        info.mkdir()
+        (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: 2.9.0+cpu\n", encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
 
 
