@@ -167,7 +167,7 @@ def _field_meant(name: str, model: type[BaseModel], location: Sequence[int | str
     """Return the path of a misplaced field. One of that name just below its place comes before any other."""
     for part in _names_at(model, location):
         if name in _names_at(model, (*location, part)):
-            return nearest_field(name, _model_at(model, location) or spec, path_of(location))
+            return nearest_field(name, model_at(model, location) or spec, path_of(location))
     return nearest_field(name, spec, "spec")
 
 
@@ -214,11 +214,12 @@ def field_names(model: type[BaseModel]) -> list[str]:
 
 def _names_at(model: type[BaseModel] | None, location: Iterable[int | str]) -> list[str]:
     """Return the names of the fields at a location in a document."""
-    model = _model_at(model, location)
+    model = model_at(model, location)
     return field_names(model) if model is not None else []
 
 
-def _model_at(model: type[BaseModel] | None, location: Iterable[int | str]) -> type[BaseModel] | None:
+def model_at(model: type[BaseModel] | None, location: Iterable[int | str]) -> type[BaseModel] | None:
+    """Return the model of the field at a location, if it has one."""
     for part in location:
         if isinstance(part, str) and model is not None:
             model = field_model(model, part)

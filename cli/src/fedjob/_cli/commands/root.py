@@ -43,6 +43,23 @@ OUTPUT = click.Option(
 )
 
 
+def _field_like(option: str) -> str | None:
+    """Return the field of a manifest that takes the value of an unknown option: ``spec.model.name`` for ``model``."""
+    from fedjob_operator._api.problems import model_at, nearest_field
+    from fedjob_operator._api.spec import FederatedJobSpec
+
+    if re.fullmatch(r"(?:n|num)?-?clients", option, re.IGNORECASE):
+        return "spec.clientGroups[0].replicas"
+    field = nearest_field(option, FederatedJobSpec, "spec")
+    if field is None:
+        return None
+    location = field.replace("[0]", "").split(".")[1:]
+    if location[-1] in {"model", "data", "strategy", "optimizer", "learningRateSchedule"}:
+        return f"{field}.name"
+    is_mapping = model_at(FederatedJobSpec, location) is not None
+    return None if is_mapping else field
+
+
 class Command(click.Command):
     """A command with the option ``--output``, which suggests ``--set`` for options that are fields of the manifest."""
 
@@ -62,14 +79,7 @@ class Command(click.Command):
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
-            from fedjob_operator._api.problems import nearest_field
-            from fedjob_operator._api.spec import FederatedJobSpec
-
-            name = error.option_name.lstrip("-")
-            if re.fullmatch(r"(?:n|num)?-?clients", name, re.IGNORECASE):
-                field: str | None = "spec.clientGroups[0].replicas"
-            else:
-                field = nearest_field(name, FederatedJobSpec, "spec")
+            field = _field_like(error.option_name.lstrip("-"))
             has_set_option = any(parameter.name == "overrides" for parameter in self.params)
             if field is None or not has_set_option:
                 raise
