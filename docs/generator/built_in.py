@@ -21,6 +21,7 @@ from typing import Any, Final, get_args
 from fedjob_client._cuda.choice import LINKS, NETWORKS
 from fedjob_client._differential.dense import LAYERS
 from fedjob_client._models.family import Family
+from fedjob_client._vectorize.dense.group import DENSE
 from fedjob_protocol._registry.workloads import PartName
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING
@@ -161,6 +162,7 @@ def _model_traits() -> Iterator[tuple[str, ModelTraits]]:
         derived = {
             "is_regression": issubclass(kind, Family),
             "takes_images": not declared.data_set and kind.takes_images,
+            "is_dense": issubclass(kind, DENSE),
             "has_example_gradients": declaration.name in LAYERS,
             "gpu_library": "numba" if kind in LINKS else "torch" if kind in NETWORKS else None,
         }

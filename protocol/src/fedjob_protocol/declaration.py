@@ -131,6 +131,8 @@ class ModelTraits(Message):
     is_regression: bool = False
     """It is a family, whose derivatives Newton can ask for."""
     takes_images: bool = False
+    is_dense: bool = False
+    """It has only fully connected layers over independent rows, so several clients can train it at once."""
     has_example_gradients: bool = False
     """It can be trained with differential privacy for records."""
     gpu_library: Literal["numba", "torch"] | None = None

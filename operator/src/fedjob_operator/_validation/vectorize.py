@@ -12,10 +12,9 @@ from fedjob_operator._api.resolve import has_flower_app, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._registry.builtin import MODELS
+from fedjob_protocol._registry.builtin import MODEL_TRAITS, MODELS
 
-DENSE_MODELS: Final = ("linear", "logistic", "mlp", "poisson", "softmax")
-"""The built-in models that have only fully connected layers, and can be trained for several clients at once."""
+DENSE_MODELS: Final = tuple(name for name, model in MODEL_TRAITS.items() if model.is_dense)
 
 
 def vectorize_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

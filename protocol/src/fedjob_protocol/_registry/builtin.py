@@ -598,10 +598,12 @@ MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     "language-model": ModelTraits(title="Fine-tuned language model", data_set="texts", generates_text=True),
     "linear": FAMILIES["linear"],
     "logistic": FAMILIES["logistic"],
-    "mlp": ModelTraits(has_example_gradients=True, gpu_library="torch"),
+    "mlp": ModelTraits(is_dense=True, has_example_gradients=True, gpu_library="torch"),
     "none": ModelTraits(outcome=Outcome.NONE),
     "poisson": FAMILIES["poisson"],
-    "softmax": ModelTraits(title="Multinomial logistic regression", has_example_gradients=True, gpu_library="numba"),
+    "softmax": ModelTraits(
+        title="Multinomial logistic regression", is_dense=True, has_example_gradients=True, gpu_library="numba"
+    ),
     "text-classifier": ModelTraits(title="Fine-tuned text classifier", data_set="texts"),
     "trees": ModelTraits(
         title="Gradient-boosted trees",

@@ -46,6 +46,7 @@ FAMILIES: Final[Mapping[str, ModelTraits]] = {
         has_dispersion=True,
         learning_rate=0.01,
         is_regression=True,
+        is_dense=True,
         has_example_gradients=True,
         gpu_library="numba",
     ),
@@ -64,6 +65,7 @@ FAMILIES: Final[Mapping[str, ModelTraits]] = {
         ratio="odds ratio",
         predictor="log odds",
         is_regression=True,
+        is_dense=True,
         has_example_gradients=True,
         gpu_library="numba",
     ),
@@ -101,5 +103,6 @@ FAMILIES: Final[Mapping[str, ModelTraits]] = {
         predictor="log rate",
         learning_rate=0.01,
         is_regression=True,
+        is_dense=True,
     ),
 }
