@@ -131,7 +131,8 @@ def unlisted(model, prefix=""):
 
 
 def test_every_field_of_the_spec_is_tried():
-    assert list(unlisted(FederatedJobSpec)) == []
+    remedy = "give it an example in HONOURED if members get it, in REFUSED if the server refuses it, or in OF_PODS"
+    assert list(unlisted(FederatedJobSpec)) == [], remedy
 
 
 @pytest.mark.costly

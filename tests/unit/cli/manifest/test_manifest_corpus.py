@@ -44,7 +44,8 @@ def test_every_field_is_in_some_valid_manifest():
     """Otherwise a field could be dropped or change type without failing a test."""
     given = {field for path in VALID for field in given_fields(load_manifest(path).spec)}
     all_fields = {(model, name) for model in {model for model, _ in given} for name in model.model_fields}
-    assert {f"{model.__name__}.{name}" for model, name in all_fields - given} == set()
+    missing = {f"{model.__name__}.{name}" for model, name in all_fields - given}
+    assert missing == set(), "set it in tests/data/manifests/valid/everything.yaml"
 
 
 def given_fields(model):

@@ -98,7 +98,10 @@ def _other(name, value):
         return not value
     if isinstance(value, dict):
         return value | {"more": 1}
-    return OTHER_VALUES[name] if value is None else value + {str: "x", tuple: ("x",)}.get(type(value), 1)
+    if value is None:
+        assert name in OTHER_VALUES, f"give {name} an example in OTHER_VALUES of {__file__}"
+        return OTHER_VALUES[name]
+    return value + {str: "x", tuple: ("x",)}.get(type(value), 1)
 
 
 class Hospital:

@@ -8,16 +8,18 @@ from pydantic import create_model
 
 from fedjob._manifest.reading import load_manifest
 from fedjob_client._federation.approval.computation import computation_lines
-from fedjob_client._lifecycle.loader import job_digest
+from fedjob_client._lifecycle.loader import TrainerLoader, job_digest
 from fedjob_client._policy import manifest
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client._program.auditor import Auditor, asked_subject
+from fedjob_client.settings import Settings
 from fedjob_operator._api.types import dump
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol.config import ClientConfig, DataConfig
 from tests.support.builders import JobBuilder
+from tests.unit.client.builders import a_config
 from tests.unit.client.federation.approval.hospital import SECURE, an_analysis
 from tests.unit.client.policy.strict_member import Member
 
@@ -121,6 +123,19 @@ def test_the_check_of_a_manifest_sets_every_field_that_the_operator_sets(file):
     for entry in job.status.layout:
         sent = client_config(job, role=PodRole.CLIENT, index=entry.first)
         assert set_fields(sent) - set_fields(checked[sent.group]) - NOT_CHECKED == set()
+
+
+@pytest.mark.parametrize("file", MANIFESTS, ids=lambda file: file.stem)
+def test_a_field_of_a_group_is_copied_to_the_config_and_the_context_that_have_its_name(file):
+    job = JobBuilder(spec=dump(load_manifest(file).spec)).accepted().build()
+    groups = {group.name: group for group in job.spec.client_groups}
+    for entry in job.status.layout:
+        config = client_config(job, role=PodRole.CLIENT, index=entry.first)
+        context = TrainerLoader(a_config(), Settings()).context(config)
+        for name in set_fields(groups[entry.group]) - {"name", "data", "training", "stateless"}:  # these are derived
+            value = getattr(groups[entry.group], name)
+            assert getattr(config, name, value) == value, f"copy {name} in the operator's _build/config.py"
+            assert getattr(context, name, value) == value, f"copy {name} in the client's _lifecycle/loader.py"
 
 
 def set_fields(config):
