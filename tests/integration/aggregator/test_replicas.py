@@ -136,14 +136,22 @@ def test_an_old_leader_that_was_only_slow_is_fenced_off(three):
     assert (status, answer["code"]) == (421, "not-leader")
 
 
-def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three):
+@pytest.mark.parametrize("is_late", [False, True], ids=["it copied each round", "it copied only the last round"])
+def test_a_new_leader_keeps_the_acknowledged_commits_of_its_predecessor(three, is_late):
     leader, second, third = three
     committed = leader.state()["committed"]
     digest = leader.round(3, delta(3))["record"]["digest"]
-    wait_until(lambda: second.newest()["round"] == 3, "a standby holds round 3")
+    if is_late:
+        second.kill()
+        shutil.rmtree(second.folder)
+        second.start()
+        three.appoint(leader, committed=base_of(committed), recipients=[second])
+    are_equal(leader, second)
     leader.kill()
     three.appoint(None, term=2, recipients=[second, third])
-    three.appoint(second, term=2, committed=base_of(committed), recipients=[third, second])
+    three.appoint(second, term=2, committed=base_of(committed), recipients=[second])
+    assert second.state()["committed"] == committed, "the operator would take the folder for a wrong one"
+    three.appoint(second, term=2, committed=base_of(committed), recipients=[third])
     view = second.wait(3)
     assert view["state"] in DURABLE
     assert view["record"]["digest"] == digest

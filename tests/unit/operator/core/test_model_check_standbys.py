@@ -77,13 +77,18 @@ def led_by(outcome: Outcome) -> set[str]:
     return set() if "-aggregator-0-" in leader else {"another leader"}
 
 
-# The check itself is checked: with a broken rule, some schedule has to fail.
-
-
 def leaders_lost(rng: Random) -> Faults:
     """Return faults in which leaders freeze and recover, or lose their volumes."""
     rates = {"aggregator frozen": 0.1, "volume lost": 0.1, "request delayed": 0.1, "request lost": 0.1}
     return Faults(rng=rng, rates=rates, budget=30)
+
+
+@pytest.mark.slow
+def test_leaders_may_be_lost_during_evaluations_when_standbys_are_a_round_ahead_of_the_status():
+    assert not is_found(SETTINGS[1], within=40, faults=leaders_lost)
+
+
+# The check itself is checked: with a broken rule, some schedule has to fail.
 
 
 def without_term_fence(state: State, event: Event) -> Step:

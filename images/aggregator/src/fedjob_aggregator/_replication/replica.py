@@ -16,6 +16,7 @@ from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import (
     Acknowledgement,
     AggregatorState,
+    CheckpointInfo,
     Holdings,
     Leadership,
     ModelReference,
@@ -246,7 +247,7 @@ class Replica:
         )
         update: dict[str, object] = {"replica": replica}
         if self.hides(next_round, state):
-            update |= {"committed": self.store.manifest.previous, "current": view(next_round)}
+            update |= {"committed": _last_counted(state), "current": view(next_round)}
         return answer.model_copy(update=update)
 
     # Contents of the folder
@@ -284,6 +285,14 @@ class Replica:
         if held != committed and not is_one_ahead:
             detail = f"{self.name} holds {_model_in_words(*held)}, but {_model_in_words(*committed)} is committed"
             raise Refusal(ErrorCode.WRONG_BASE, detail)
+
+
+def _last_counted(state: State) -> CheckpointInfo | None:
+    """Return the last committed model by its record: a standby that copied only the round after it lacks its file."""
+    if state.last is None:
+        return None
+    record = state.last.record
+    return CheckpointInfo(round=record.round, digest=record.digest, parent=record.parent, bytes=record.model_bytes)
 
 
 def _model_in_words(round_number: int, digest: str | None) -> str:
