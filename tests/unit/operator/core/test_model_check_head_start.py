@@ -58,6 +58,14 @@ def test_a_round_that_has_begun_is_not_committed_once_the_target_is_reached():
 
 
 @pytest.mark.costly
+def test_no_round_begins_on_top_of_one_that_only_the_leader_may_hold():
+    job = JOB.having(aggregator={"replicas": 3, "replication": {"ack": "None"}})
+    world = World(setting("unacknowledged", job, behaviour=SLOW, platform=CLUSTER), 0, faults=no_faults)
+    assert len(world.run().records) == 5
+    assert not world.invariants.held
+
+
+@pytest.mark.costly
 def test_the_clients_do_not_wait_for_the_evaluator():
     def seconds():  # of the virtual clock
         long = setting("long", JOB.rounds(12), behaviour=Behaviour(train_seconds=80.0, evaluate_seconds=60.0))

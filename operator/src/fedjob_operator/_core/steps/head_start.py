@@ -22,7 +22,7 @@ from fedjob_operator._core.state.dropped_round import trace_of_dropped_round
 from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.intents import intend
 from fedjob_operator._core.steps.stopping import completion
-from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_protocol.aggregator_api import Acknowledgement, RoundRecord
 
 _CANNOT_HOLD: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 """Versions of the aggregator that a job may have kept through an upgrade of the operator."""
@@ -59,6 +59,8 @@ def _can_overlap(context: Context) -> bool:
         return False
     if traits(spec).stops_itself or traits(spec).has_queries:
         return False
+    if context.has_standbys and spec.aggregator.replication.ack is Acknowledgement.NONE:
+        return False  # a failover may repeat the evaluated round, and clients can undo only their last training
     if _may_share_gpu(context):  # its memory may not suffice for both
         return False
     return context.state is not None and not context.state.version.startswith(_CANNOT_HOLD)
