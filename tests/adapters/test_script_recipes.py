@@ -1,7 +1,9 @@
 """The guide's scripts for Keras, JAX and an EMA pass the check without a warning, and equal plain FedAvg."""
 
 import sys
+from concurrent.futures import ProcessPoolExecutor
 from itertools import count
+from multiprocessing import get_context
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -22,7 +24,7 @@ ROUNDS = 3
 SEED = 4
 SETTINGS = ("--set", f"spec.rounds={ROUNDS}", "--set", f"spec.seed={SEED}")
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::DeprecationWarning", "ignore::ResourceWarning")]
+pytestmark = pytest.mark.slow
 
 
 def write_data(folder):
@@ -80,14 +82,11 @@ def plain_fedavg(code):
     return model, np.average([client.loss(model) for client in clients], weights=SIZES)
 
 
-@pytest.mark.parametrize(
-    ("library", "mark"), [("keras", "keras.Input"), ("optax", "optax"), ("torch", "AveragedModel")]
-)
-def test_a_recipe_equals_plain_fedavg(library, mark, tmp_path, monkeypatch):
+@pytest.mark.parametrize("mark", ["keras.Input", "optax", "AveragedModel"])
+def test_a_recipe_equals_plain_fedavg(mark, tmp_path, monkeypatch):
     monkeypatch.setenv("KERAS_BACKEND", "torch")
-    pytest.importorskip(library)
     (code,) = [block for block in blocks(GUIDE, "python") if mark in block]
-    # Importing Keras may draw random numbers, which the plain loop in this process would not.
+    # Importing Keras may draw random numbers, which the plain loop would do only for its first client.
     code = code.replace("import keras\n", "import keras\nkeras.utils.set_random_seed(1)\n")
     (tmp_path / "train.py").write_text(code, encoding="utf-8")
     write_data(tmp_path)
@@ -100,7 +99,9 @@ def test_a_recipe_equals_plain_fedavg(library, mark, tmp_path, monkeypatch):
         assert "warning: " not in done.stdout + done.stderr
 
     monkeypatch.chdir(tmp_path)
-    expected, loss = plain_fedavg(code)
+    # After JAX has computed in a process, later tests could not fork it for their loaders.
+    with ProcessPoolExecutor(1, get_context("spawn")) as process:
+        expected, loss = process.submit(plain_fedavg, code).result()
     model = api.open("run").model()
     assert set(model) == set(expected)
     for name, array in expected.items():
