@@ -15,7 +15,7 @@ from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
 from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
 from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
-from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, ONLY_FOR_SCRIPTS
+from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, NO_WEIGHT_RATIO, ONLY_FOR_SCRIPTS
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -376,6 +376,14 @@ _SPEC: Final = (
         rule=f"self.serve.replicas == 0 || self.clientGroups.size() == 0 || !{_has_script('self.clientGroups[0]')}",
         message=NO_SERVERS,
         field=".serve.replicas",
+    ),
+    Validation(
+        rule="!has(self.strategy.maxWeightRatio) || self.strategy.weighting != 'Examples' || "
+        f"self.clientPods != 'PerRound' && !self.clientGroups.exists(g, {_has_script('g')})",
+        message=NO_WEIGHT_RATIO,
+        field=".strategy.maxWeightRatio",
+        reason=FORBIDDEN,
+        only_at_creation=True,
     ),
     Validation(
         rule="self.clientGroups.size() == 1 || "

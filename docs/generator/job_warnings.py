@@ -21,7 +21,6 @@ WARNINGS: Final = {
         "SettingIgnored": (
             "Your trainer [did not read a setting](#ignored-settings) of the manifest, so the setting had no effect."
         ),
-        "WeightLimited": "A [weight limit](../training/strategies.md) has changed a client's share of the model.",
         "ClassesDiffer": "The clients' datasets [number their classes differently](../training/pytorch.md).",
         "NegativeVariance": (
             "The strategy has made a tensor negative that may be an undeclared [BatchNorm "
@@ -53,7 +52,6 @@ WARNINGS: Final = {
         "SharedFile": (
             "A client has read [a file that another has written](../training/trainer.md#files-that-your-code-writes)."
         ),
-        "WeightNotLimited": "`maxWeightRatio` has no effect, because the job has a script or `clientPods: PerRound`.",
         "ColumnsNotMatched": (
             "With `clientPods: PerRound`, the clients' columns are not matched by name, so the model may differ from "
             "that of a job with `PerJob`."
@@ -77,9 +75,6 @@ WARNINGS: Final = {
         "UnweightedEvaluation": (
             "The job does not know [a client's number of held-out examples](../training/pytorch.md), and cannot "
             "weight its metrics."
-        ),
-        "MetricWeightLimited": (
-            "A [weight limit](../training/strategies.md) has changed a client's share of the metrics."
         ),
         "UntrainedPersonalLayers": (
             "The evaluator, or a client that has not trained yet, evaluated the initial values of the [personal "

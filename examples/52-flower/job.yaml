@@ -18,7 +18,7 @@ spec:
     partition: {scheme: IID}             # sets partition-id and num-partitions
   training:
     parameters: {lr: 0.1}                # the config record of train messages
-  strategy: {name: FedAvg, maxWeightRatio: 1000000}   # no limit on weights, as in Flower
+  strategy: {name: FedAvg}
   clientGroups:
   - name: clients
     replicas: 3

@@ -112,7 +112,7 @@ def test_resume_continues_an_interrupted_app_from_another_folder(tmp_path):
 def test_a_run_without_its_server_keeps_its_spec_and_the_state_of_clients(tmp_path):
     write_app(tmp_path, COUNTING + main_of("note(FedAvg().start(grid, model(), 2))"))
     (tmp_path / "crash-2").touch()
-    assert "the app runs as a manifest" in run_app(tmp_path, "--set", "spec.strategy.maxWeightRatio=10")
+    assert "the app runs as a manifest" in run_app(tmp_path, "--set", "spec.strategy.maxExamples=1000000")
     assert Folder(tmp_path / "run").rounds()[-1].metrics == pytest.approx({"count": 4, "w": 4 + 4 / 3})
     assert "code after start does not run" in run_app(tmp_path, "--resume")
     assert not (tmp_path / "seen.json").exists()

@@ -89,11 +89,10 @@ def test_a_round_that_misses_its_deadline_counts_in_the_next_attempt(tmp_path):
 
 @pytest.mark.slow
 def test_settings_without_effect_are_named(tmp_path):
-    text = edited(before="x = x.repeat(1 + 50 * me.index, 0)", within="epoch.config.epochs")
+    text = edited(within="epoch.config.epochs")
     folder = run(script_job(tmp_path, text, {"replicas": 2}, training={"epochs": 2, "learningRate": 0.5}))
     warnings = " ".join(warning.message for warning in folder.status().warnings)
     assert "did not read training.learningRate in" in warnings
-    assert "maxWeightRatio has no effect with a script" in warnings
 
 
 @pytest.mark.parametrize(

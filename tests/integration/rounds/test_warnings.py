@@ -101,13 +101,10 @@ def test_rounding_does_not_make_a_variance_negative(run):
     assert model["w"] < model["norm.running_var"] == 0
 
 
-def test_a_limited_weight_is_told_once_with_its_setting(run, tmp_path):
+def test_a_far_larger_client_has_its_full_weight(run):
     done, model = run({"step": [-1, 1], "examples": [10, 990]})
-    assert model["w"] == pytest.approx(1 + 2 * (100 - 10) / 110)
-    (warning,) = json.loads(fedjob("describe", "run", "-o", "json", cwd=tmp_path).stdout)["warnings"]
-    assert "90.9% instead of 99.0%" in warning
-    assert "maxWeightRatio" in warning
-    assert done.stdout.count(warning) == 1
+    assert model["w"] == pytest.approx(1 + 2 * 0.98)
+    assert "warning" not in done.stdout
 
 
 @pytest.mark.parametrize(

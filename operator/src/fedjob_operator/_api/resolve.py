@@ -324,6 +324,8 @@ def weight_limit(strategy: Strategy, announced: Iterable[int | None]) -> int | N
         announced: Numbers of examples that the clients announced. ``None``, for a client that announces none, counts
             as the largest number, so that the limit never follows from the announcements of a minority.
     """
+    if strategy.max_weight_ratio is None:
+        return strategy.max_examples
     with_data = (count for count in announced if count != 0)
     counts = sorted(MAX_EXAMPLES if count is None else min(max(count, 1), MAX_EXAMPLES) for count in with_data)
     median = counts[(len(counts) - 1) // 2] if counts else MAX_EXAMPLES

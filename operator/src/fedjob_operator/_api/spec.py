@@ -129,12 +129,11 @@ class Strategy(Message):
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
     ignore it. Default Examples."""
-    max_weight_ratio: Number = Field(default=10.0, ge=1, le=1_000_000)
+    max_weight_ratio: Number | None = Field(default=None, ge=1, le=1_000_000)
     """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
-    participants announced. Has no effect on training with `clientPods: PerRound`, since the numbers are not known when
-    a round opens; the job warns if a client exceeds it. Default 10."""
+    participants announce before a round. Not with scripts, `clientPods: PerRound` or Scaffold. Default: no limit."""
     max_examples: Amount | None = None
-    """With weighting by examples: maximum weight of an update. Default: no further limit."""
+    """With weighting by examples: maximum weight of an update. Default: no limit."""
     parameters: StrategyParameters = Field(default={})
     """Parameters of the strategy. Default: the strategy's defaults."""
     traits: Traits | None = Field(default=None, exclude_if=is_absent)

@@ -205,14 +205,7 @@ class JobWarning(Answer):
     """A way in which the result differs from what the manifest suggests."""
 
     reason: Text
-    """WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, NotDeterministic, TensorsMissing,
-    BudgetRestarted, StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate, DoubtfulFit,
-    DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched,
-    ZeroUpdate, SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-    TextsTruncated, VolumeTooSmall, MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer,
-    TrainedOutsideModel, OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept,
-    SharedFile, MetricNotFinite, CodeIncomplete, GpuUnused, RarelyCounted, ClientLeftOut,
-    UpdateNotDelivered, EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing, EditIgnored or Study."""
+    """The name of the warning, such as NoExamples. The reference of warnings lists all."""
     round: RoundNumber
     """The first round in which the warning applied."""
     message: Text

@@ -9,15 +9,20 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, evaluation_modes, scripts_of, traits
+from fedjob_operator._api.resolve import algorithm_title, evaluation_modes, has_on_demand_pods, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, dump
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
+from fedjob_protocol.aggregator_api import Weighting
 
 ONLY_FOR_SCRIPTS: Final = "is only for a script; set trainer to one, such as train.py, or remove it"
 NO_HOSTS: Final = "must be 1, since each client runs the script in a process of its own; remove it"
 NO_SERVERS: Final = "must be 0, since a script cannot predict; get the model with `fedjob model pull`"
+NO_WEIGHT_RATIO: Final = (
+    "needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; "
+    "use spec.strategy.maxExamples"
+)
 _LOOP_SETTINGS: Final = ("mixedPrecision", "gradientAccumulation", "maxGradNorm")
 
 
@@ -34,6 +39,9 @@ def script_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem(f"{path}.clientsPerPod", NO_HOSTS)
     if spec.serve.replicas and is_script(spec.client_groups[0].trainer):  # the servers have that group's trainer
         yield Problem("spec.serve.replicas", NO_SERVERS)
+    limits_by_median = spec.strategy.max_weight_ratio and spec.strategy.weighting is Weighting.EXAMPLES
+    if limits_by_median and (scripts_of(spec) or has_on_demand_pods(spec)):
+        yield Problem("spec.strategy.maxWeightRatio", NO_WEIGHT_RATIO)
 
 
 def script_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

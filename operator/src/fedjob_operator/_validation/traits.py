@@ -188,6 +188,11 @@ TRAINING_RULES: Final = (
         "keeps arrays at the clients, which would drift from the rounded ones that they send; remove it, or use FedAvg",
     ),
     Rule(
+        lambda traits: traits.trains and traits.keeps_memory,
+        _field("strategy.maxWeightRatio", lambda spec: spec.strategy.max_weight_ratio),
+        "needs constant weights, but this limit depends on who else trains; use spec.strategy.maxExamples",
+    ),
+    Rule(
         lambda traits: traits.stops_itself,
         _field("evaluation.periodRounds", lambda spec: spec.evaluation.period_rounds > 1),
         "stops by itself, so its last round could go unevaluated; remove it",

@@ -232,7 +232,7 @@ def _for_record(answers: Sequence[ClientEvaluation]) -> tuple[ClientEvaluation, 
     by_cause: dict[object, list[int]] = {}
     for position, answer in enumerate(answers[safe:], safe):
         is_uncounted = bool(answer.metrics) and answer.examples is None
-        cause = (*non_finite_metrics(answer.problem), answer.weight is not None, is_uncounted)
+        cause = (*non_finite_metrics(answer.problem), is_uncounted)
         if any(cause):
             by_cause.setdefault(cause, []).append(position)
     notable = (position for turn in zip_longest(*by_cause.values()) for position in turn if position is not None)

@@ -96,7 +96,7 @@ def _weights(state: State, totals: Totals) -> Floats:
             continue
         if weights[client] not in (0, weight):
             change = f"client {client} has the weight {weight}, but had {weights[client]:.0f}"
-            remedy = "set spec.strategy.weighting to Uniform, or raise maxWeightRatio if that has limited the client"
+            remedy = "set spec.strategy.weighting to Uniform"
             raise AlgorithmError(f"Scaffold needs constant weights: {change}; {remedy}")
         weights[client] = weight
     return weights

@@ -66,11 +66,6 @@ FEATURES: Final = {
 """Known descriptions by the beginning of a class's name. An error prefers them to the probe's own explanation."""
 HANDWRITTEN: Final = ({"name": "FedAvg"}, {"name": "FedAvg", "weighting": "Uniform"}, {"name": "Median"})
 """Rules that apps write out themselves."""
-NO_WEIGHT_LIMIT: Final = {"maxWeightRatio": 1_000_000}
-"""Lifts fedjob's limit on one client's weight in the metrics, which Flower does not have.
-
-Updates have no such limit anyway, since the clients of an app do not announce their numbers of examples.
-"""
 STATES: Final = ("m_t", "v_t", "momentum_vector", "current_arrays")
 """Attributes of Flower's optimizers that are empty before round 1."""
 NOT_RUN: Final = (
@@ -158,7 +153,7 @@ def translate(
         if is_krum and _nearest(part) == spec:
             _check_krum(part, parameters, clients)
     return Translation(
-        strategy={**spec, **NO_WEIGHT_LIMIT},
+        strategy=dict(spec),
         warnings=warnings,
         weight_key=weight_key,
         has_state=is_adaptive or bool(parameters.get("momentum")),

@@ -19,14 +19,14 @@ from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, roun
 from fedjob_operator._core.diagnostics.scripts import script_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.client_state import state_warnings
-from fedjob_operator._core.state.clients import client_title, client_titles
+from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.sites import site_warnings
 from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import non_finite_metrics
-from fedjob_protocol.aggregator_api import Notice, RoundRecord, Verdict
+from fedjob_protocol.aggregator_api import Notice, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRIC_NAME
 
 MAX_NAMED: Final = 3
@@ -83,50 +83,10 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
 
 
 def _weight_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
-    if message := _limited_update(job, record):
-        yield "WeightLimited", message
-    elif message := _limited_metrics(job, record):
-        yield "MetricWeightLimited", f"in the mean of the metrics, {message}"
     empty_clients = [contributor.client for contributor in record.contributors if not contributor.examples]
     if record.round and empty_clients and not status_rules_of(job.spec).warns_of_empty_clients:
         cause = f"no training examples at {client_titles(job, empty_clients)}, so the weight is 0"
         yield "NoExamples", f"{cause}; check the data and batchSize"
-
-
-def _limited_update(job: FederatedJob, record: RoundRecord) -> str | None:
-    judgements = [judgement for judgement in record.judgements if judgement.verdict == Verdict.LIMITED]
-    limits = [judgement.evidence.get("limit", 0) for judgement in judgements]
-    if not any(limits):
-        return None
-    examples = {contributor.client: contributor.examples for contributor in record.contributors}
-    return _describe_limit(job, examples, max(limits))
-
-
-def _limited_metrics(job: FederatedJob, record: RoundRecord) -> str | None:
-    has_pooled_metrics = record.sums is not None  # these follow from totals, without a weight for each client
-    if has_pooled_metrics or not takes_mean(job.spec.strategy):
-        return None
-    limit = max((evaluation.weight or 0 for evaluation in record.client_evaluations), default=0)
-    if not limit:
-        return None
-    held_out = {evaluation.client: evaluation.examples or 0 for evaluation in record.client_evaluations}
-    return _describe_limit(job, held_out, limit)
-
-
-def _describe_limit(job: FederatedJob, examples: Mapping[int, int], limit: float) -> str | None:
-    """Return how a limit of the weights changes the share of the largest client, if it does."""
-    client = max(examples, key=lambda index: examples[index])
-    are_equally_large = all(count in (0, examples[client]) for count in examples.values())
-    if are_equally_large:
-        return None
-    full_share = examples[client] / sum(examples.values())
-    share = limit / sum(min(count, limit) for count in examples.values())
-    strategy = job.spec.strategy
-    setting = "maxExamples" if limit == strategy.max_examples else f"maxWeightRatio (now {strategy.max_weight_ratio:g})"
-    return (
-        f"{client_title(job, client)} has {examples[client]} examples, but its weight is limited to {limit:.0f}: its "
-        f"share is {share:.1%} instead of {full_share:.1%}; if you trust its count, raise spec.strategy.{setting}"
-    )
 
 
 def _transfer_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:

@@ -51,7 +51,7 @@ from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol.aggregator_api import Participant, RoundSpec, RoundView
+from fedjob_protocol.aggregator_api import Participant, RoundSpec, RoundView, Weighting
 
 MAX_LABEL_COUNTS: Final = 20_000
 """Maximum number of label counts, of all participants together, in the request that opens a round."""
@@ -75,6 +75,10 @@ def open_round(context: Context, current: CurrentRound, view: RoundView | None) 
         return waiting
     if counting := _await_counts(context, current):
         return counting
+    if current.number == 1 and _lacks_median(context, current):
+        cause = "spec.strategy.maxWeightRatio needs the numbers of examples before a round, but most trainers tell none"
+        remedy = "set self.num_examples in the trainer's __init__, or use spec.strategy.maxExamples"
+        return failed(context, status, Reason.INVALID_SPEC, f"{cause}; {remedy}")
     if current.state is not IntentState.OPEN:
         current = with_open_intent(context, current)
         status = status.model_copy(update={"current_round": current})
@@ -82,6 +86,14 @@ def open_round(context: Context, current: CurrentRound, view: RoundView | None) 
     if current.number == 0 and (search := await_model_url(context, current.attempt, Step(status=status))):
         return search
     return _send_request(context, current)
+
+
+def _lacks_median(context: Context, current: CurrentRound) -> bool:
+    """Return whether weights are to be limited by the participants' median, and most of them announce no number."""
+    if context.spec.strategy.max_weight_ratio is None or update_weighting(context.spec) is Weighting.UNIFORM:
+        return False
+    counts = [info.examples for index in current.selected if (info := announced(context, index)) and info.examples != 0]
+    return 2 * counts.count(None) > len(counts)
 
 
 def _send_request(context: Context, current: CurrentRound) -> Step:

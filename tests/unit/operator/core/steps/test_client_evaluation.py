@@ -57,7 +57,7 @@ def test_the_mean_is_weighted_by_examples_and_the_spread_is_recorded():
 
 def test_held_out_examples_count_up_to_the_same_multiple_of_the_median_as_training_examples():
     what = answering(committed(), c0=accuracy(0.5, 10), c1=accuracy(0.5, 10), c2=accuracy(1.0, 2**53))
-    evaluation = only(settled(IN_ROUND, what)[1], RecordEvaluation).evaluation
+    evaluation = only(settled(IN_ROUND.having(strategy={"maxWeightRatio": 10}), what)[1], RecordEvaluation).evaluation
     assert evaluation.metrics == {"accuracy": pytest.approx((2 * 10 * 0.5 + 100) / 120)}
     assert [(item.examples, item.weight) for item in evaluation.clients] == [(10, None), (10, None), (2**53, 100)]
 

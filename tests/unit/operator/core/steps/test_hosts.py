@@ -49,7 +49,7 @@ def test_a_host_gets_one_request_for_its_participants_that_have_not_reported():
 
 
 def test_a_round_opens_once_its_participants_are_counted():
-    job, step = settled(JOB.committed(0), READY)
+    job, step = settled(JOB.having(strategy={"maxWeightRatio": 10}).committed(0), READY)
     assert not of_type(step, OpenRound)
     assert [item.request.clients for item in of_type(step, CountExamples)] == [(1, 2, 3), (5, 6, 7), (9,)]
     _, step = settled(job, answered(READY, step))

@@ -112,8 +112,18 @@ def test_a_round_is_opened_according_to_the_spec():
     assert [participant.name for participant in spec.participants] == ["clients-0", "clients-1", "clients-2"]
 
 
+CAPPED = a_job().having(strategy={"maxWeightRatio": 10})
+
+
+@pytest.mark.parametrize(("silent", "is_refused"), [((0,), False), ((0, 1), True)])
+def test_a_ratio_is_refused_if_most_trainers_announce_no_examples(silent, is_refused):
+    job, _ = settled(CAPPED.committed(0), ALL_READY.ready(*silent, examples=None))
+    assert (job.status.reason == "InvalidSpec") == is_refused
+    assert ("self.num_examples" in job.status.message) == is_refused
+
+
 def test_a_successor_uses_the_recorded_limit_regardless_of_later_announcements():
-    job, _ = settled(a_job().committed(0), ALL_READY)
+    job, _ = settled(CAPPED.committed(0), ALL_READY)
     later = ALL_READY.ready(0, 1, 2, examples=7)
     assert only(decided(job, later), OpenRound).spec.max_weight == 1000
     restarted = later.aggregator(committed=0, boot="another")
@@ -122,7 +132,7 @@ def test_a_successor_uses_the_recorded_limit_regardless_of_later_announcements()
 
 
 def test_the_limit_is_based_on_the_clients_present_when_the_round_opens():
-    job = a_job().policy(minReports=2).in_round(1, 0, 1, 2, state=IntentState.PROVISIONING, deadline=None)
+    job = CAPPED.policy(minReports=2).in_round(1, 0, 1, 2, state=IntentState.PROVISIONING, deadline=None)
     there = seen().aggregator(committed=0).ready(0, 1, examples=30).starting(2)
     assert only(settled(job, there, now=at(900))[1], OpenRound).spec.max_weight == 300
 
@@ -130,6 +140,7 @@ def test_the_limit_is_based_on_the_clients_present_when_the_round_opens():
 @pytest.mark.parametrize(
     ("fields", "limit"),
     [
+        ({}, None),
         ({"strategy": {"maxExamples": 50}}, 50),
         ({"strategy": {"maxWeightRatio": 2.5, "maxExamples": 500}}, 250),
         ({"strategy": {"weighting": "Uniform", "maxExamples": 50}}, None),
@@ -158,7 +169,7 @@ def test_the_limit_is_derived_from_the_spec_and_the_announced_counts(fields, lim
     ],
 )
 def test_the_lower_median_limits_and_a_minority_neither_raises_nor_lowers_it(announced, limit):
-    assert weight_limit(Strategy(), announced) == limit
+    assert weight_limit(Strategy(max_weight_ratio=10), announced) == limit
 
 
 def test_the_aggregator_gets_label_counts_unless_there_are_too_many(monkeypatch):

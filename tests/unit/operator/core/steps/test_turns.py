@@ -15,7 +15,7 @@ from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import ModelReference
-from tests.support.builders import a_job, at, chain_digest, contribution, of_type, only, pod, record, seen, settled
+from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, record, seen, settled
 from tests.support.cohorts import cohort, trainers
 from tests.unit.operator.core.scheduling.test_on_demand_pods import made, queued, released
 
@@ -207,18 +207,9 @@ MIXED = [{"name": "a", "replicas": 1}, {"name": "b", "replicas": 2, "data": {"na
 
 
 @pytest.mark.parametrize(
-    ("examples", "fields", "reasons"),
-    [
-        (101, {}, ["WeightNotLimited"]),
-        (101, {"strategy": {"maxExamples": 500}}, ["WeightNotLimited"]),
-        (100, {}, []),
-        (101, {"strategy": {"maxExamples": 100}}, []),
-        (101, {"strategy": {"weighting": "Uniform"}}, []),
-        (10, {"clientGroups": MIXED}, ["ColumnsNotMatched"]),
-        (101, {"clientGroups": MIXED, "clientPods": "PerJob"}, []),
-    ],
+    ("fields", "reasons"),
+    [({}, []), ({"clientGroups": MIXED}, ["ColumnsNotMatched"]), ({"clientGroups": MIXED, "clientPods": "PerJob"}, [])],
 )
-def test_the_job_warns_where_permanent_pods_give_another_model(examples, fields, reasons):
-    updates = [contribution(0), contribution(1), contribution(2).model_copy(update={"examples": examples})]
-    done = record(1, 0, 1, 2).model_copy(update={"contributors": updates})
+def test_the_job_warns_where_permanent_pods_give_another_model(fields, reasons):
+    done = record(1, 0, 1, 2)
     assert [each.reason for each in with_warnings(JOB.having(**fields).accepted().build(), (), done)] == reasons
