@@ -1,0 +1,30 @@
+"""A script with a trainer that keeps state, run on hosts: `python drifting.py FOLDER`. Its bits suit every CPU."""
+
+import random
+import sys
+from collections import deque
+
+import numpy as np
+
+import fedjob
+from fedjob_client.trainer import Update
+
+
+class Drifting:
+    def __init__(self, context):
+        self.index = context.index
+        self.velocity = np.zeros(4, np.float32)
+        self.recent = deque(maxlen=2)
+        self.dice = random.Random(context.index)
+
+    def init(self, seed):
+        return {"w": np.zeros(4, np.float32)}
+
+    def train(self, params, config):
+        self.recent.append(self.dice.getrandbits(4))
+        self.velocity = self.velocity / 2 + np.float32([1, self.index, sum(self.recent), config.round])
+        return Update(params={"w": params["w"] + self.velocity}, num_examples=1 + self.index)
+
+
+job = fedjob.Job("drifting", trainer=Drifting, clients=4, rounds=6, evaluation={"modes": []})
+print(job.replace("spec.clientGroups[0].clientsPerPod=2").run(dir=sys.argv[1]).digest)
