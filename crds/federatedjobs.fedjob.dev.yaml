@@ -385,14 +385,13 @@ spec:
                     default: Examples
                   maxWeightRatio:
                     description: 'With weighting by examples: maximum weight of an update, as a multiple of the median number
-                      of examples that the participants announced. Has no effect on training with `clientPods: PerRound`,
-                      since the numbers are not known when a round opens; the job warns if a client exceeds it. Default 10.'
+                      of examples that the participants announce before a round. Not with scripts, `clientPods: PerRound`
+                      or Scaffold. Default: no limit.'
                     type: number
                     minimum: 1
                     maximum: 1000000
-                    default: 10.0
                   maxExamples:
-                    description: 'With weighting by examples: maximum weight of an update. Default: no further limit.'
+                    description: 'With weighting by examples: maximum weight of an update. Default: no limit.'
                     type: integer
                     minimum: 1
                     maximum: 9007199254740991
@@ -606,7 +605,6 @@ spec:
                 default:
                   name: FedAvg
                   weighting: Examples
-                  maxWeightRatio: 10.0
                   parameters: {}
               roundPolicy:
                 description: 'How many clients take part in a round, and how many of them must report (send an update). Immutable
@@ -1784,6 +1782,13 @@ spec:
               message: must be 0, since a script cannot predict; get the model with `fedjob model pull`
               reason: FieldValueInvalid
               fieldPath: .serve.replicas
+            - rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting != 'Examples' || self.clientPods
+                != 'PerRound' && !self.clientGroups.exists(g, (has(g.trainer) && !g.trainer.contains(':')))
+              optionalOldSelf: true
+              message: needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; use
+                spec.strategy.maxExamples
+              reason: FieldValueForbidden
+              fieldPath: .strategy.maxWeightRatio
             - rule: self.clientGroups.size() == 1 || !self.clientGroups.exists(g, has(g.external) && has(g.external.project))
               message: a project covers only the rows of its sites; remove the other groups
               reason: FieldValueInvalid
@@ -2947,14 +2952,7 @@ spec:
                   type: object
                   properties:
                     reason:
-                      description: WeightLimited, MetricWeightLimited, NoExamples, Rounded, SecretNoise, NotDeterministic,
-                        TensorsMissing, BudgetRestarted, StateNotKept, StateNotStorable, StateLost, SiteConfounds, NoEstimate,
-                        DoubtfulFit, DataChanged, CodeChanged, CodeDiffers, WeightNotLimited, ColumnsNotMatched, ZeroUpdate,
-                        SettingIgnored, UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance, TextsTruncated, VolumeTooSmall,
-                        MemoryTooSmall, UpdatesNotSmaller, NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel,
-                        OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer, ScheduleNotKept, SharedFile, MetricNotFinite,
-                        CodeIncomplete, GpuUnused, RarelyCounted, ClientLeftOut, UpdateNotDelivered, EvaluationNotDelivered,
-                        SealedUpdateNotKept, SiteMissing, EditIgnored or Study.
+                      description: The name of the warning, such as NoExamples. The reference of warnings lists all.
                       type: string
                       maxLength: 1024
                     round:

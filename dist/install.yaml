@@ -6,8 +6,8 @@ kind: Namespace
 metadata:
   name: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -22,8 +22,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -49,8 +49,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -69,8 +69,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: fedjob-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: fedjob-0.6.0
   name: federatedjobs.fedjob.dev
 spec:
   group: fedjob.dev
@@ -1675,7 +1675,6 @@ spec:
                 type: object
               strategy:
                 default:
-                  maxWeightRatio: 10
                   name: FedAvg
                   parameters: {}
                   weighting: Examples
@@ -1684,17 +1683,15 @@ spec:
                 properties:
                   maxExamples:
                     description: 'With weighting by examples: maximum weight of an
-                      update. Default: no further limit.'
+                      update. Default: no limit.'
                     maximum: 9007199254740991
                     minimum: 1
                     type: integer
                   maxWeightRatio:
-                    default: 10
                     description: 'With weighting by examples: maximum weight of an
                       update, as a multiple of the median number of examples that
-                      the participants announced. Has no effect on training with `clientPods:
-                      PerRound`, since the numbers are not known when a round opens;
-                      the job warns if a client exceeds it. Default 10.'
+                      the participants announce before a round. Not with scripts,
+                      `clientPods: PerRound` or Scaffold. Default: no limit.'
                     maximum: 1000000
                     minimum: 1
                     type: number
@@ -2125,6 +2122,14 @@ spec:
               reason: FieldValueInvalid
               rule: self.serve.replicas == 0 || self.clientGroups.size() == 0 || !(has(self.clientGroups[0].trainer)
                 && !self.clientGroups[0].trainer.contains(':'))
+            - fieldPath: .strategy.maxWeightRatio
+              message: needs the numbers of examples before a round, which scripts
+                and clientPods PerRound do not tell; use spec.strategy.maxExamples
+              optionalOldSelf: true
+              reason: FieldValueForbidden
+              rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting
+                != 'Examples' || self.clientPods != 'PerRound' && !self.clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains(':')))
             - fieldPath: .clientGroups
               message: a project covers only the rows of its sites; remove the other
                 groups
@@ -4339,19 +4344,8 @@ spec:
                       maxLength: 1024
                       type: string
                     reason:
-                      description: WeightLimited, MetricWeightLimited, NoExamples,
-                        Rounded, SecretNoise, NotDeterministic, TensorsMissing, BudgetRestarted,
-                        StateNotKept, StateNotStorable, StateLost, SiteConfounds,
-                        NoEstimate, DoubtfulFit, DataChanged, CodeChanged, CodeDiffers,
-                        WeightNotLimited, ColumnsNotMatched, ZeroUpdate, SettingIgnored,
-                        UnweightedEvaluation, UntrainedPersonalLayers, NegativeVariance,
-                        TextsTruncated, VolumeTooSmall, MemoryTooSmall, UpdatesNotSmaller,
-                        NothingLearned, ObjectiveReversed, ClassesDiffer, TrainedOutsideModel,
-                        OtherWeightsEvaluated, GlobalModelIgnored, BuffersDiffer,
-                        ScheduleNotKept, SharedFile, MetricNotFinite, CodeIncomplete,
-                        GpuUnused, RarelyCounted, ClientLeftOut, UpdateNotDelivered,
-                        EvaluationNotDelivered, SealedUpdateNotKept, SiteMissing,
-                        EditIgnored or Study.
+                      description: The name of the warning, such as NoExamples. The
+                        reference of warnings lists all.
                       maxLength: 1024
                       type: string
                     round:
@@ -4727,8 +4721,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: fedjob-operator
     app.kubernetes.io/part-of: fedjob
-    app.kubernetes.io/version: 0.5.0
-    helm.sh/chart: fedjob-0.5.0
+    app.kubernetes.io/version: 0.6.0
+    helm.sh/chart: fedjob-0.6.0
   name: federations.fedjob.dev
 spec:
   group: fedjob.dev
@@ -5207,8 +5201,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5269,8 +5263,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-admin
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5296,8 +5290,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-edit
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5323,8 +5317,8 @@ kind: ClusterRole
 metadata:
   name: fedjob-view
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5350,8 +5344,8 @@ kind: ClusterRoleBinding
 metadata:
   name: fedjob-operator-jobs
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5370,8 +5364,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5399,8 +5393,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5418,8 +5412,8 @@ metadata:
   name: fedjob-operator-metrics
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5440,8 +5434,8 @@ metadata:
   name: fedjob-operator
   namespace: fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5457,8 +5451,8 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: fedjob-0.5.0
-        app.kubernetes.io/version: "0.5.0"
+        helm.sh/chart: fedjob-0.6.0
+        app.kubernetes.io/version: "0.6.0"
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/part-of: fedjob
         app.kubernetes.io/name: fedjob-operator
@@ -5476,10 +5470,10 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: fedjob.invalid/operator:0.5.0
+        image: fedjob.invalid/operator:0.6.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.5.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.5.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.5.0\",\"requirements\":true},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.5.0\"},\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.6.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.6.0\",\"requirements\":true},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.6.0\"},\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:
@@ -5538,8 +5532,8 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator
@@ -5593,8 +5587,8 @@ kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fedjob-operator.fedjob-system
   labels:
-    helm.sh/chart: fedjob-0.5.0
-    app.kubernetes.io/version: "0.5.0"
+    helm.sh/chart: fedjob-0.6.0
+    app.kubernetes.io/version: "0.6.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/part-of: fedjob
     app.kubernetes.io/name: fedjob-operator

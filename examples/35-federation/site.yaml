@@ -34,7 +34,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
       - name: client
-        image: fedjob.invalid/client-cuda:0.5.0     # without a GPU: client, and no limit below
+        image: fedjob.invalid/client-cuda:0.6.0     # without a GPU: client, and no limit below
         # --yes consents to the columns of the drafted policy. Each job still needs your approval.
         args: [join, /invitation/invitation, --data, patients=/data/patients.csv, --yes]
         env:

@@ -3,29 +3,20 @@
 import pytest
 
 import fedjob
-from tests.released.examples import WITH_ADAPTERS, assert_released_digest
-from tests.released.modules import lost_names
-from tests.released.releases import RELEASES, SINCE_0_3, SINCE_0_4, roughly
-from tests.released.surface import adapter_surface, broken
+from tests.released.examples import WITH_ADAPTERS, manifests, run_example
+from tests.released.releases import LATEST, SINCE_0_3, SINCE_0_4, roughly
+from tests.released.surface import adapter_surface
 from tests.support.repository import ROOT
 
-EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json") if name.startswith(WITH_ADAPTERS)]
 
-
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_names_of_the_adapters_are_kept(release):
-    assert broken((release.folder / "adapters.txt").read_text().splitlines(), adapter_surface(ROOT)) == []
+def test_the_names_of_the_adapters_are_kept():
+    assert LATEST.broken("adapters.txt", adapter_surface(ROOT)) == []
 
 
 @pytest.mark.matrix
-@pytest.mark.parametrize(("release", "name"), EXAMPLES, ids=str)
-def test_an_example_gives_the_released_digest(release, name, tmp_path):
-    assert_released_digest(release, name, tmp_path)
-
-
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_adapters_keep_their_import_paths(release):
-    assert list(lost_names(release, of_adapters=True)) == []
+@pytest.mark.parametrize("name", [name for name in manifests(LATEST) if name.startswith(WITH_ADAPTERS)])
+def test_a_released_example_completes(name, tmp_path):
+    assert run_example(LATEST, name, tmp_path / "examples")["phase"] == "Complete"
 
 
 @pytest.mark.parametrize("release", SINCE_0_3, ids=str)

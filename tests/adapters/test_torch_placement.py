@@ -65,7 +65,7 @@ def test_a_claim_starts_no_ranks_on_the_cpu(own, selected, monkeypatch):
 
 
 def test_the_released_functions_give_the_first_of_a_clients_gpus(selected, monkeypatch):
-    released = import_module("fedjob_client.gpu")
+    released = import_module("fedjob_client._gpu")
     assert released.gpu_slot() is None
     monkeypatch.setenv(SLOT_VARIABLE, "0")
     assert released.gpu_slot() == released.own_ordinal() == 0

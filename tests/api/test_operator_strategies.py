@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_aggregator._aggregation.strategy_loader import offered
+from fedjob_protocol._steps.loading import offered
 from fedjob_protocol.declaration import ENTRY_POINTS
 from tests.support.cluster.jobs import a_steered_job
 

@@ -8,7 +8,7 @@ import pytest
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_restore import as_restored, continuing
 from tests.released.recording.on_api_server import use_a_cluster
-from tests.released.releases import RELEASES, SINCE_0_2
+from tests.released.releases import LATEST, SINCE_0_2
 from tests.released.surface import broken, keys
 
 
@@ -17,10 +17,9 @@ def own_keys(outputs):
     return [key for key in keys(outputs, "") if ".metadata." not in key]
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
-def test_the_keys_of_the_commands_for_clusters_are_kept(release, cluster, home, call, tmp_path):
+def test_the_keys_of_the_commands_for_clusters_are_kept(cluster, home, call, tmp_path):
     today = use_a_cluster(cluster, home, call, tmp_path)
-    assert broken(own_keys(release.read("cluster.json")["outputs"]), own_keys(today["outputs"])) == []
+    assert broken(own_keys(LATEST.read("cluster.json")["outputs"]), own_keys(today["outputs"])) == []
 
 
 @pytest.fixture(params=SINCE_0_2, ids=str)

@@ -181,11 +181,26 @@ class FakeAggregator:
         """Build a training task that starts from the model."""
         return {
             "jobUid": "job-1",
-            "base": {"round": round_number - 1, "digest": self.digest},
+            "round": round_number,
+            "clients": [2],
+            "origin": self.origin(round_number - 1),
             "config": {"seed": 5, "epochs": 2, "parameters": parameters},
-            "modelUrl": f"{self.url}/model",
+            "seeds": {2: 5},
             "destination": destination or self.destination(),
         }
+
+    def origin(self, round_number: int, **more: Any) -> dict[str, Any]:
+        """Locate the model, as that of a round."""
+        return {"round": round_number, "digest": self.digest, "modelUrl": f"{self.url}/model"} | more
+
+    def initial_task(self, **more: Any) -> dict[str, Any]:
+        """Build the task of round 0."""
+        return {"jobUid": "job-1", "round": 0, "clients": [2], "seed": 4, "destination": self.destination()} | more
+
+    def evaluation(self, round_number: int, **origin: Any) -> dict[str, Any]:
+        """Build the task of evaluating the model."""
+        task = {"jobUid": "job-1", "purpose": "Evaluation", "round": round_number, "clients": [2]}
+        return task | {"origin": self.origin(round_number, **origin)}
 
 
 @asynccontextmanager
@@ -223,8 +238,8 @@ class Api:
 
     async def train(self, round_number: int, task: dict[str, Any]) -> dict[str, Any]:
         """Post a training task that has to be accepted."""
-        status, view = await self.call("POST", f"/v1/rounds/{round_number}/train", task)
-        assert status == 200, view
+        status, view = await self.call("POST", "/v1/steps", task)
+        assert (status, view.get("round")) == (200, round_number), view
         return view
 
     async def view(self, round_number: int) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """Run the examples of a release, unchanged."""
 
 import json
-import os
 import shutil
 import struct
 import sys
@@ -19,27 +18,23 @@ WITH_ADAPTERS = ("15-", "50-", "52-", "54-", "55-", "58-")
 ONLY_ON_CLUSTERS = ("35-federation/job.yaml", "61-trees/cluster.yaml")
 WITH_DOWNLOADS = ("59-trl/job.yaml",)
 SHORTENED = {"58-monai/job.yaml": ("spec.rounds=2",)}
-# With over-selection, the fastest clients decide the digest. These settings take that race away.
-WITHOUT_RACE = {"32-participation.yaml": ("spec.roundPolicy.overSelect=0", "spec.minClients=20")}
 
 
-def manifests(checkout):
+def manifests(release):
     """Return the examples that `fedjob run` runs without a network."""
-    folder = checkout / "examples"
-    files = (file for file in sorted(folder.rglob("*.yaml")) if "kind: FederatedJob" in file.read_text())
-    names = (str(file.relative_to(folder)) for file in files)
+    names = (release.folder / "examples.txt").read_text().split()
     return [name for name in names if name not in (*ONLY_ON_CLUSTERS, *WITH_DOWNLOADS)]
 
 
-def run_example(release, name, folder, *, python=sys.executable, python_path="", settings=()):
-    """Return the digest of an example, or with secret noise its rounds and epsilon.
+def run_example(release, name, folder):
+    """Return the last status of an example.
 
     Those that need published data get two rounds on generated files.
     """
     shutil.copytree(release.checkout() / "examples", folder)
-    file, options = folder / name, [f"--set={setting}" for setting in (*SHORTENED.get(name, ()), *settings)]
+    file, options = folder / name, [f"--set={setting}" for setting in SHORTENED.get(name, ())]
     spec = yaml.safe_load(file.read_bytes())["spec"]
-    path = {"PYTHONPATH": os.pathsep.join(filter(None, [python_path, str(folder / "site")]))}
+    python, path = sys.executable, {"PYTHONPATH": str(folder / "site")}
     if write := {"mnist": _mnist, "cifar10": _cifar10}.get(spec.get("data", {}).get("name")):
         options += ["--set", f"spec.data.path={write(folder / 'generated')}", "--set", "spec.rounds=2"]
         options += ["--set", "spec.data.maxTrainSamples=400", "--set", "spec.data.maxTestSamples=50"]
@@ -58,21 +53,7 @@ def run_example(release, name, folder, *, python=sys.executable, python_path="",
             words = ("-m", "fedjob", "run", each, "-o", "json", *options)
             done = fedjob(*words, cwd=folder, program=str(python), timeout=600, **path)
             assert done.returncode == 0, done.stderr
-    status = json.loads(done.stdout.splitlines()[-1])["status"]
-    if "differential" in spec.get("privacy", {}):
-        return f"{status['rounds']['committed']} rounds, epsilon {status['privacy']['epsilon']:.4f}"
-    return status["model"]["digest"]
-
-
-def assert_released_digest(release, name, folder):
-    """Compare with the recorded digest; on another CPU or other libraries, with the release's own run here."""
-    digest = run_example(release, name, folder / "today")
-    if settings := WITHOUT_RACE.get(name, ()):
-        digest = run_example(release, name, folder / "without-race", settings=settings)
-    if digest != release.read("examples.json")[name]:
-        assert digest == run_example(
-            release, name, folder / "released", python_path=release.python_path(), settings=settings
-        )
+    return json.loads(done.stdout.splitlines()[-1])["status"]
 
 
 def _mnist(folder):

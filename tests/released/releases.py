@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from filelock import FileLock
 
+from tests.released.surface import broken, unannounced
 from tests.support.kubectl import command
 from tests.support.repository import DISTRIBUTIONS, ROOT
 
@@ -45,6 +46,11 @@ class Release:
         replace_folder(target, PLACEHOLDER, str(target))
         return target
 
+    def broken(self, part, today):
+        """Return the recorded names that are gone or demand more, unless the guide to upgrading names them."""
+        guide = (ROOT / "docs/reference/upgrading.md").read_text().partition(f"\n## From {self} ")[2]
+        return unannounced(broken((self.folder / part).read_text().splitlines(), today), guide.partition("\n## ")[0])
+
     def checkout(self) -> Path:
         """Return the files of the commit. Needs the history of the repository."""
         path = ROOT / ".cache" / "released" / self.commit
@@ -72,17 +78,21 @@ class Release:
 
 
 RELEASES = [Release(file.parent.name) for file in sorted(HERE.glob("*/commit"))]
+LATEST = RELEASES[-1]
+"""The release whose documented names have to keep working."""
 SINCE_0_2 = RELEASES[1:]
 """The releases with the Python API, studies, hosts, privacy, submitted code and records on claims."""
 SINCE_0_3 = RELEASES[2:]
 """The releases with formulas, trees, Scaffold, declared state and federations."""
 SINCE_0_4 = RELEASES[3:]
 """The releases with plans, training scripts and projects."""
+SINCE_0_5 = RELEASES[4:]
+"""The releases whose sites train in pods."""
 
 
 def replace_folder(root: Path, old: str, new: str) -> None:
     """Change the absolute paths in the jobs, their options, the policies and the audit logs below a folder."""
-    for name in ("job.json", "run-options.json", "site.yaml", "audit.jsonl"):
+    for name in ("job.json", "run-options.json", "site.yaml", "audit.jsonl", "mandate.json", ".fedjob-outputs"):
         for file in root.rglob(name):
             file.write_text(file.read_text().replace(old, new))
 

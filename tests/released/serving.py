@@ -1,4 +1,4 @@
-"""A server and a member, each of any release."""
+"""A server with its members, from the programs of any release."""
 
 import subprocess
 import tempfile
@@ -26,14 +26,17 @@ def started(*words, cwd, **variables):
                 process.terminate()
 
 
-def train_session(folder, number, *, server, member):
-    """Train a session with ``server`` and ``site`` of the stored data, each from its programs; return its status."""
+def train_session(folder, number, programs):
+    """Train a session with ``server`` and ``site`` of the stored data; return its status."""
     port, session = free_port(), Folder(folder / "server" / f"session-{number}")
     url = f"http://127.0.0.1:{port}"
     site = ("--site", "site/site.yaml", "--state-dir", "site/state", "--port", "0", "--server-url", url)
     with (
-        started(server / "fedjob", "server", "server.yaml", "--dir=server", f"--port={port}", cwd=folder) as (_, said),
-        started(member / "fedjob-client", *site, cwd=folder) as (_, logged),
+        started(programs / "fedjob", "server", "server.yaml", "--dir=server", f"--port={port}", cwd=folder) as (
+            _,
+            said,
+        ),
+        started(programs / "fedjob-client", *site, cwd=folder) as (_, logged),
     ):
         wait_until(lambda: "201: registered" in logged(), lambda: f"the member\n{said()}\n{logged()}")
         wait_until(lambda: session.document() or _is_accepted(url), lambda: f"a session\n{said()}")
@@ -48,17 +51,17 @@ def at_site(programs, folder, *words):
     return done.stdout
 
 
-def run_with_sites(folder, file, name, *, server, members):
-    """Run a job with the recorded sites, each from its programs; return its folder."""
+def run_with_sites(folder, file, name, programs):
+    """Run a job with the recorded sites; return its folder."""
     address, tokens = f"127.0.0.1:{free_port()}", folder / "tokens"
     options = ("--site=site.yaml", "--state-dir=state", "--port=0", f"--server-url=http://{address}")
     tokens.mkdir(exist_ok=True)
-    words = (server / "fedjob", "run", file, "--dir", name, "--listen", address)
+    words = (programs / "fedjob", "run", file, "--dir", name, "--listen", address)
     with ExitStack() as stack:
         for site in SITES:
             (tokens / site).write_text(f"token-of-{site}")
         process, said = stack.enter_context(started(*words, cwd=folder, FEDJOB_MEMBER_TOKENS=str(tokens)))
-        for site, programs in zip(SITES, members, strict=True):
+        for site in SITES:
             token = {"FEDJOB_REGISTRATION_TOKEN": f"token-of-{site}"}
             stack.enter_context(started(programs / "fedjob-client", *options, cwd=folder / site, **token))
         wait_until(lambda: process.poll() is not None, said)

@@ -23,6 +23,8 @@ from rich.console import Console
 
 ADAPTERS = ("fedjob_client.torch", "fedjob_client.flower")
 """The public modules that need PyTorch or Flower."""
+USERS_ROUTES = re.compile(r"\w+ /(?!v1/).*|get /v1/(models/.*|rounds|sessions)|delete /v1/clients/.*")
+"""The other routes connect fedjob's own programs, and change with the number of the protocol."""
 NEEDS = " needs "
 """Marks what a caller must give. Such a line may disappear, but not appear for something that existed."""
 
@@ -33,6 +35,14 @@ def broken(recorded, today):
     gone = [f"gone: {line}" for line in recorded - today if NEEDS not in line]
     demanded = [f"new: {line}" for line in today - recorded if NEEDS in line and line.partition(NEEDS)[0] in recorded]
     return sorted(gone + demanded)
+
+
+def unannounced(lines, guide):
+    """Return the breaks whose name the guide to upgrading does not show as code."""
+    named = {word for code in re.findall(r"`([^`]+)`", guide) for word in re.findall(r"[\w-]+", code)}
+    gone = {line.removeprefix("gone: ") for line in lines}
+    outermost = (line for line in lines if not any(re.match(f"gone: {re.escape(other)}\\W", line) for other in gone))
+    return [line for line in outermost if re.findall(r"[\w-]+", line)[-1] not in named]
 
 
 def keys(document, path):
@@ -198,6 +208,8 @@ def fields(schema, path, root, *, is_input=True, within=()):
 def routes(program, document):
     for path, methods in document["paths"].items():
         for method, operation in methods.items():
+            if not USERS_ROUTES.fullmatch(f"{method} {path}"):
+                continue
             route = f"route {program} {method.upper()} {path}"
             yield route
             for parameter in operation.get("parameters", ()):
@@ -237,25 +249,25 @@ def surface(root):
     yield f"entry points {importlib.import_module('fedjob_protocol.declaration').ENTRY_POINTS}"
     yield from commands(importlib.import_module("fedjob.__main__").cli, "command fedjob")
     yield from programs(root)
-    built_in = importlib.import_module("fedjob_protocol.builtin")
+    built_in = importlib.import_module("fedjob_protocol._registry.builtin")
     for kind in ("STRATEGIES", "MODELS", "DATA_SETS"):
         for name, parameters in getattr(built_in, kind).items():
             schema = parameters.model_json_schema()
             yield from fields(schema, f"{kind.lower()} {name}", schema)
     reference = root / "docs/reference"
     yield from python_names(reference / "python.md")
-    for program in ("aggregator", "client", "hub"):
+    for program in ("aggregator", "client"):
         yield from routes(program, json.loads((reference / f"{program}.openapi.json").read_bytes()))
     for page in ("metrics", "reasons", "errors"):
         for name, rest in re.findall(r"^\| `([\w-]+)` \|(.*)", (reference / f"{page}.md").read_text(), re.MULTILINE):
             yield f"{page} {name}"
             if page == "metrics":
                 yield from (f"{page} {name} {word}" for word in re.findall(r"\w+", " ".join(rest.split("|")[:2])))
-    warnings = (reference / "warnings.md").read_text()  # up to 0.3.0, they were on the page of reasons
+    warnings = (reference / "warnings.md").read_text()  # a warning may become the reason of a failure
     yield from (f"reasons {name}" for name in re.findall(r"^\| `(\w+)` \|", warnings, re.MULTILINE))
     yield from resource(root / "crds/federatedjobs.fedjob.dev.yaml", "crd")
     yield from resource(root / "crds/federations.fedjob.dev.yaml", "federation crd")
-    schema = importlib.import_module("fedjob_client.site.policy").SiteFile.model_json_schema()
+    schema = importlib.import_module("fedjob_client._policy.policy").SiteFile.model_json_schema()
     yield from fields(schema, "policy", schema)
     schema = importlib.import_module("fedjob_protocol._federation.projects").Proposal.model_json_schema()
     yield from fields(schema, "project.yaml", schema)

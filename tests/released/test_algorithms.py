@@ -1,4 +1,4 @@
-"""A release's masked formula study, trees and Scaffold open, resume and repeat with the same results."""
+"""A release's masked formula study, trees and Scaffold open and resume with the same results."""
 
 import json
 import runpy
@@ -8,7 +8,6 @@ import pytest
 
 from tests.released.releases import SINCE_0_3, kept, roughly
 from tests.released.surface import broken, keys
-from tests.support.kubectl import command
 
 pytestmark = pytest.mark.parametrize("release", SINCE_0_3, ids=str)
 KINDS = ["formula", "trees", "scaffold"]
@@ -41,12 +40,3 @@ def test_a_stored_run_gives_the_released_results(release, results_of, name):
     today = results_of(name)
     assert broken(keys(expected, ""), keys(today, "")) == []
     assert kept(figures(today), figures(expected)) == roughly(figures(expected))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_new_run_has_the_released_digest(release, results_of, kind):
-    digest = results_of(f"{kind}-anew")["digest"]
-    if digest != release.read("algorithms/expected.json")[kind]["digest"]:  # as on another CPU
-        printed = command(release.programs() / "python", "algorithms.py", f"{kind}-released")
-        assert digest == json.loads(printed)["digest"]

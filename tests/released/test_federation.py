@@ -1,20 +1,19 @@
-"""A release's hub and sites go on with their keys, results and history of rows, whichever of them are upgraded."""
+"""A release's hub and sites go on with their keys, results and history of rows."""
 
 import json
 
 import pytest
 
-from fedjob._manifest.reading import read_document
 from fedjob_client._federation.invitation import read_invitation
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from tests.released.federation import NAME, Federation
-from tests.released.releases import SINCE_0_3, contents, kept, roughly
+from tests.released.releases import LATEST, SINCE_0_3, contents, kept, roughly
 from tests.released.serving import SITES, started
 from tests.released.surface import broken, keys
 from tests.support.federations import DIRECT, write_patients
 from tests.support.runs import PROGRAMS
 from tests.support.waiting import wait_until
 
-WITHOUT_PROJECTS = SINCE_0_3[:1]
 UPGRADED = dict.fromkeys(["hub", *SITES, "hill"], PROGRAMS)
 
 
@@ -53,17 +52,13 @@ def test_the_history_allows_the_same_rows_but_not_one_fewer(folder):
     assert "allowSimilarRows" in refused.stdout + refused.stderr
 
 
-@pytest.mark.matrix
-@pytest.mark.parametrize(
-    "old", ["", *(pytest.param(names, marks=pytest.mark.slow) for names in ("hub lake", "north south"))]
-)
-def test_a_further_study_needs_no_new_invitation_or_confirmation(release, folder, expected, old):
+def test_a_further_study_needs_no_new_invitation_or_confirmation(folder, expected):
     (results,) = folder.glob("north/state/results/*")
     results_before = contents(results)
     audit = folder / "north/state/audit.jsonl"
     audit_before = audit.read_text()
 
-    with Federation(folder, UPGRADED | {party: release.programs() for party in old.split()}) as federation:
+    with Federation(folder, UPGRADED) as federation:
         federation.serve()
         federation.output("hub", "federation", "remove", NAME, "hill")  # a job would wait for it to join
         for site in SITES:
@@ -102,49 +97,17 @@ def test_an_invitation_from_before_the_upgrade_admits_its_site(release, folder):
         assert federation.ask("hill", "keys")["sites"] == [*SITES, "hill"]
 
 
-@pytest.mark.parametrize("release", WITHOUT_PROJECTS, ids=str)
 @pytest.mark.slow
-def test_a_project_names_the_site_that_has_to_upgrade(release, folder):
-    proposal = (
-        "{name: risk, purpose: Risks, researchers: [coordinator], data: patients, columns: [age], until: 2099-01-01}"
-    )
-    (folder / "hub/project.yaml").write_text(proposal)
-    with Federation(folder, UPGRADED | {"north": release.programs()}) as federation:
+@pytest.mark.parametrize("release", [LATEST], ids=str)
+def test_an_agent_that_is_not_upgraded_is_refused_and_named(release, folder):
+    refusal = f"fedjob {release} (protocol 1) cannot work with fedjob {__version__} (protocol {PROTOCOL_VERSION})"
+    with Federation(folder, UPGRADED) as federation:
         federation.serve()
-        for site in SITES:
-            federation.join(site)
-        federation.output("hub", "federation", "propose", NAME, "project.yaml")
-        shown = federation.output("hub", "federation", "show", NAME)
-    assert [site for site in SITES if f"{site} has to upgrade" in shown] == ["north"]
-
-
-@pytest.mark.parametrize("release", WITHOUT_PROJECTS, ids=str)
-@pytest.mark.slow
-def test_a_site_that_lacks_a_studys_settings_refuses_and_is_named(release, folder):
-    newer = {
-        "models": [{"name": "short", "formula": "weight ~ age"}],
-        "effect": "sex",
-        "derived": [{"name": "older", "expression": "age >= 60"}],
-    }
-    with Federation(folder, UPGRADED | {"north": release.programs()}) as federation:
-        federation.serve()
-        federation.output("hub", "federation", "remove", NAME, "hill")
-        for site in SITES:
-            federation.join(site)
-        federation.draft("plain", "weight ~ age + sex")
-
-        def manifest(name, settings):
-            document = read_document(folder / "hub/plain.yaml")
-            document["metadata"]["name"] = name
-            document["spec"]["strategy"]["parameters"] |= settings
-            (folder / f"hub/{name}.yaml").write_text(json.dumps(document))
-            return f"{name}.yaml"
-
-        federation.output("hub", "run", manifest("labelled", {"labels": {"age": "Age"}}))  # sites get no labels
-        assert federation.report_at("north", "labelled")["coefficients"]
-        for name, value in newer.items():
-            refusal = f"north: refused (strategy.parameters.{name}"
-            command = (PROGRAMS / "fedjob", "run", manifest(name, {name: value}))
-            with started(*command, cwd=folder / "hub", **DIRECT) as (_, said):  # the job waits for the upgrade
-                wait_until(lambda refusal=refusal, said=said: refusal in said(), said)
-                assert "may have to upgrade" in said()
+        federation.join("south")
+        federation.join("lake")
+        old = (release.programs() / "fedjob-client", "join", "--state-dir=state")
+        with started(*old, cwd=folder / "north", **DIRECT) as (_, said):
+            wait_until(lambda: f"cannot work with fedjob {__version__}" in said(), said)
+            assert f"ask north to upgrade: {refusal}" in federation.output("hub", "federation", "show", NAME)
+        federation.join("north")
+        assert "to upgrade" not in federation.output("hub", "federation", "show", NAME)

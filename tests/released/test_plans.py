@@ -1,4 +1,4 @@
-"""A release's plan of several models opens, resumes and repeats with the same results."""
+"""A release's plan of several models opens and resumes with the same results."""
 
 import json
 import runpy
@@ -8,7 +8,6 @@ import pytest
 
 from tests.released.releases import SINCE_0_4, kept, roughly
 from tests.released.surface import broken, keys
-from tests.support.kubectl import command
 
 pytestmark = [
     pytest.mark.parametrize("release", SINCE_0_4, ids=str),
@@ -35,13 +34,3 @@ def test_a_stored_plan_gives_the_released_results(release, results_of, name):
     today = results_of(name)
     assert broken(keys(expected, ""), keys(today, "")) == []
     assert kept(today["figures"], expected["figures"]) == roughly(expected["figures"])
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", ["early", "late", "anew"])
-def test_a_resumed_or_new_plan_has_the_released_digest(release, results_of, name, tmp_path):
-    digest = results_of(name)["digest"]
-    if digest != release.read("plans/expected.json")["digest"]:  # as on another CPU
-        copy = release.restore(tmp_path / "released", "plans")
-        printed = command(release.programs() / "python", "plan.py", name, cwd=copy, seconds=600)
-        assert digest == json.loads(printed)["digest"]

@@ -72,18 +72,3 @@ def test_a_further_withdrawal_is_hidden_from_the_stored_history(folder, expected
     assert rows == expected["rows"] | {"lake": rows["lake"]}
     assert expected["rows"]["lake"] - rows["lake"] >= 5
     assert report["flow"]["analysed"] == sum(rows.values())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("old", ["hub lake analyst", "north south"])
-def test_sites_of_two_releases_refuse_and_go_on_once_all_have_upgraded(release, folder, expected, old):
-    with ProjectFederation(folder, UPGRADED | {party: release.programs() for party in old.split()}) as federation:
-        federation.start()
-        (mixed,) = federation.analyse("close-threshold")
-    with ProjectFederation(folder, UPGRADED) as federation:
-        federation.start()
-        close, new = federation.analyse("close-threshold", "new")
-
-    assert "let all of them run the same version" in mixed["refusal"]
-    assert "I(age > 51)" in close["refusal"]
-    assert_same_figures(new, expected["later"]["new"])

@@ -4,12 +4,12 @@ import json
 import shutil
 
 import pytest
-from fedjob_aggregator.follower import open_replica
-from fedjob_aggregator.storage.checkpoints import CheckpointStore
-from fedjob_protocol.reasons import Reason
-from fedjob_protocol.stored import FORMAT, FolderError, with_checksum
-from fedjob_protocol.tensors import sha256_of
 
+from fedjob_aggregator._replication.follower import open_replica
+from fedjob_aggregator._storage.checkpoints import CheckpointStore
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.tensors import sha256_of
+from fedjob_protocol._storage.job_folder import FORMAT, FolderError, with_checksum
 from tests.integration.steering import invoke
 from tests.released.releases import contents
 from tests.support.runs import fedjob

@@ -7,13 +7,12 @@ import sys
 import pytest
 
 from tests.released.outputs import STUDY_COMMANDS, command_keys
-from tests.released.releases import SINCE_0_2, kept, roughly
+from tests.released.releases import LATEST, SINCE_0_2, kept, roughly
 from tests.released.surface import broken
 from tests.support.runs import PROGRAMS
 
-pytestmark = pytest.mark.parametrize("release", SINCE_0_2, ids=str)
 
-
+@pytest.mark.parametrize("release", SINCE_0_2, ids=str)
 @pytest.mark.parametrize(
     "name", ["logistic", "cox", "masked", "logistic-interrupted", "masked-sealed", "cox-anew", "masked-anew"]
 )
@@ -25,6 +24,6 @@ def test_the_script_prints_the_released_results(release, name, tmp_path, monkeyp
     assert kept(json.loads(capsys.readouterr().out), expected) == roughly(expected)
 
 
-def test_the_keys_of_json_output_are_kept(release, tmp_path):
-    today = command_keys(PROGRAMS, release.restore(tmp_path / "studies", "studies"), STUDY_COMMANDS)
-    assert broken(release.read("studies/expected.json")["keys"], today) == []
+def test_the_keys_of_json_output_are_kept(tmp_path):
+    today = command_keys(PROGRAMS, LATEST.restore(tmp_path / "studies", "studies"), STUDY_COMMANDS)
+    assert broken(LATEST.read("studies/expected.json")["keys"], today) == []

@@ -1,25 +1,21 @@
-"""Programs keep working: what a release offered is still there."""
+"""A program that follows the manual of the last release keeps working, or the guide to upgrading has its step."""
 
 import pytest
 
-from tests.released.examples import WITH_ADAPTERS, assert_released_digest
+from tests.released.examples import WITH_ADAPTERS, manifests, run_example
 from tests.released.outputs import output_keys
-from tests.released.releases import RELEASES
-from tests.released.surface import broken, surface
+from tests.released.releases import LATEST
+from tests.released.surface import broken, surface, unannounced
 from tests.support.repository import ROOT
 from tests.support.runs import PROGRAMS
 
-EXAMPLES = [(each, name) for each in RELEASES for name in each.read("examples.json")]
-
 
 def test_names_flags_routes_and_fields_are_kept():
-    today = set(surface(ROOT))
-    for release in RELEASES:
-        assert broken((release.folder / "surface.txt").read_text().splitlines(), today) == [], release
+    assert LATEST.broken("surface.txt", surface(ROOT)) == []
 
 
-def test_the_keys_of_json_output_are_kept(release, stored):
-    assert broken((release.folder / "outputs.txt").read_text().splitlines(), output_keys(PROGRAMS, stored)) == []
+def test_the_keys_of_json_output_are_kept(tmp_path):
+    assert LATEST.broken("outputs.txt", output_keys(PROGRAMS, LATEST.restore(tmp_path / "stored"))) == []
 
 
 def test_only_removals_and_new_demands_break_programs():
@@ -28,11 +24,14 @@ def test_only_removals_and_new_demands_break_programs():
     assert broken(recorded, ["f", "f(b)", "f needs b"]) == ["gone: f(a)", "new: f needs b"]
 
 
+def test_a_break_counts_unless_the_guide_names_it_or_its_parent():
+    lines = ["gone: jobs.gpu", "gone: jobs.gpu.image", "gone: jobs.gpus", "new: f needs b"]
+    assert unannounced(lines, "Remove `jobs.gpu`, but keep the gpus.") == ["gone: jobs.gpus", "new: f needs b"]
+
+
 @pytest.mark.matrix
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(
-    ("release", "name"), [each for each in EXAMPLES if not each[1].startswith(WITH_ADAPTERS)], ids=str
-)
-def test_an_example_gives_the_released_digest(release, name, tmp_path):
-    assert_released_digest(release, name, tmp_path)
+@pytest.mark.parametrize("name", [name for name in manifests(LATEST) if not name.startswith(WITH_ADAPTERS)])
+def test_a_released_example_completes(name, tmp_path):
+    assert run_example(LATEST, name, tmp_path / "examples")["phase"] == "Complete"

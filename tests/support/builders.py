@@ -13,11 +13,11 @@ from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import Clients, CommittedModel, CurrentRound, FederatedJobStatus, Images, Rounds
 from fedjob_operator._api.types import IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._compat.clients import step_view
 from fedjob_operator._core.decide import decide
 from fedjob_operator._core.state.actions import Action, AskClients, Call, StartTask
 from fedjob_operator._core.state.context import LOCAL, Platform, Step
 from fedjob_operator._core.state.observed import (
+    MAX_MESSAGE,
     CallFailure,
     Cause,
     Observed,
@@ -33,7 +33,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView, ModelOrigin
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.round_states import DURABLE, RoundState
-from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -237,7 +237,6 @@ def info(
         name=f"clients-{index}",
         backend=backend,
         examples=examples,
-        steps=tuple(Purpose),
     )
 
 
@@ -253,7 +252,13 @@ def with_evaluation(observed: Observed, asked: PodView, view: EvaluationView) ->
     """Return the observations with a pod's answer to an evaluation with the default batch size."""
     origin = ModelOrigin(**dict(view.base), model_url="http://aggregator")
     task = StepTask(job_uid=UID, purpose=Purpose.EVALUATION, round=origin.round, clients=(asked.index,), origin=origin)
-    return learned(observed, AskClients(pod=asked, task=task), step_view(task, view))
+    failure = ClientAnswer(reason=view.reason, message=view.message and view.message[:MAX_MESSAGE])
+    answer = {EvaluationState.DONE: ClientAnswer(value=view), EvaluationState.FAILED: failure}.get(view.state)
+    answers = {asked.index: answer} if answer else {}
+    reply = StepView(
+        purpose=task.purpose, round=task.round, state="Reported" if answer else "Training", answers=answers
+    )
+    return learned(observed, AskClients(pod=asked, task=task), reply)
 
 
 def contribution(client: int) -> Contribution:

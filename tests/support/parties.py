@@ -118,14 +118,15 @@ class Server:
         number, root = self._name["round"], f"{self.api.url}/v1/rounds/{self._name['round']}"
         return {
             "jobUid": JOB,
-            "base": self._base,
-            "modelUrl": f"{self.api.url}/v1/models/{self._base['round']}",
+            "round": number,
+            "clients": [index],
+            "origin": self._base | {"modelUrl": f"{self.api.url}/v1/models/{self._base['round']}"},
+            "maskedAttempt": self._name["attempt"],
             "config": {},
             "destination": self._destination(index),
             "seeds": {index: training_seed(seed=0, round_number=number, index=index)},
             "sumRule": self._rule,
-            "sumUrl": root,
-            "readyUrl": f"{root}/ready/{index}",
+            "sumUrl": f"{root}/ready/{index}",
         }
 
     async def view(self, *states):
@@ -139,9 +140,8 @@ class Server:
 
     async def train(self, changes=None, *, indices=None):
         """Return the view in which the round has closed."""
-        path = f"/v1/secure/rounds/{self._name['round']}/train"
         for index, member in zip(indices or range(len(self.members)), self.members, strict=True):
-            answer = await member.call("POST", path, self.task(index) | (changes or {}).get(index, {}))
+            answer = await member.call("POST", "/v1/steps", self.task(index) | (changes or {}).get(index, {}))
             assert "code" not in answer, answer
         return await self.view("Masking", "Abandoned")
 
@@ -171,7 +171,7 @@ class Server:
 
     def _destination(self, index):
         root = f"{self.api.url}/v1/rounds/{self._name['round']}"
-        urls = {"uploadUrl": f"{root}/masked/{index}", "failureUrl": f"{root}/failures/"}
+        urls = {"uploadUrl": f"{root}/masked/{index}", "failureUrl": f"{root}/failures/{index}"}
         return {**self._reference(), "deadlineSeconds": 60, **urls}
 
     def _reference(self):

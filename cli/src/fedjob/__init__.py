@@ -7,8 +7,6 @@ as processes.
 import importlib
 from typing import TYPE_CHECKING
 
-from fedjob_protocol._compat import old_names
-
 __all__ = [
     "ClusterArguments",
     "ClusterError",
@@ -43,8 +41,6 @@ __all__ = [
     "list_runs",
     "open",
 ]
-
-old_names.install(__name__)
 
 if TYPE_CHECKING:
     from fedjob._api.arguments import ClusterArguments, RunArguments
@@ -109,7 +105,7 @@ else:
             garbage = importlib.import_module("fedjob_protocol._runtime.garbage")
             with garbage.collector_paused():
                 return getattr(importlib.import_module(_HOMES.get(name, "fedjob._errors")), name)
-        return old_names.moved(__name__, name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:
         return __all__

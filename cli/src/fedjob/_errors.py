@@ -23,7 +23,7 @@ EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
 
 
-class FedjobError(click.ClickException):  # programs for release 0.1.0 catch that class
+class FedjobError(click.ClickException):  # a command then ends with its message
     """Base class of all errors. Its text has the message, the remedy if that adds anything, and the traceback."""
 
     message: str  # type: ignore[misc] # final in click, where it is the whole text

@@ -4,7 +4,3 @@ The operator watches FederatedJobs, starts their pods, and drives their rounds o
 through it. `_api` has the resource, `_validation` its rules, `_core` the pure decision, `_build` the documents of pods,
 and `_adapters` the I/O. Of our other packages it imports only the protocol. Start with `_reconcile`.
 """
-
-from fedjob_protocol._compat import old_names
-
-old_names.install(__name__)

@@ -35,10 +35,9 @@ from fedjob_operator._ports import (
     Answer,
 )
 from fedjob_protocol._codes.errors import ErrorCode
-from fedjob_protocol._compat.old_names import moved
 from fedjob_protocol._federation.admin_api import FederationView, JobView
-from fedjob_protocol._messages.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
-from fedjob_protocol._messages.host_api import Counts, HostEvaluations, Summaries
+from fedjob_protocol._messages.client_api import ClientInfo
+from fedjob_protocol._messages.host_api import Counts
 from fedjob_protocol._messages.party_api import PartyView, RosterTask
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import (
@@ -142,9 +141,6 @@ class Observations:
                 self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
             case actions.AskClients(), StepView():
                 self._learn_answers(action, answer)
-            case actions.AskClients(), EvaluationView() | HostEvaluations() | SurveyView() | Summaries():
-                # A client of an older release has answered at its own routes; convert that to a `StepView`.
-                self._learn_answers(*moved(actions.__name__, "as_step")(action, answer))
             case actions.AskParty(), PartyView():
                 self._learn_party(action, answer)
             case actions.Dismiss(), ClientInfo():
@@ -158,7 +154,7 @@ class Observations:
                 self._learn_round(action.pod.incarnation, answer)
             case actions.ReadProgress(), StepView():
                 self._learn_progress(action, answer)
-            case actions.StartTask(), TaskView():
+            case actions.StartTask(), StepView():
                 self.update(accepted={**self._seen.accepted, action.pod.index: action.key})
             case _:
                 pass

@@ -5,7 +5,3 @@ Imports next to nothing, so that `fedjob_protocol._runtime.lifeline` is imported
 The modules without an underscore are public. Start with `algorithms`, and `wire`, the base of all messages. This
 package imports none of the programs.
 """
-
-from fedjob_protocol._compat import old_names
-
-old_names.install(__name__)

@@ -299,12 +299,12 @@ class RoundSpec(Message):
     shared_ranges: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
     """Ranges of clients, such as ``0-999``, each of whose hosts may answer for all of them. Needs ``takesGuests``."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
-    """Secure sums and differential privacy. An older aggregator refuses the field, and so the job."""
+    """Secure sums and differential privacy."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
-    """The type that tensors of an update may have instead of float32. An older aggregator refuses the field."""
+    """The type that tensors of an update may have instead of float32."""
     is_held: bool = Field(default=False, exclude_if=is_absent)
     """Take updates, but do not close until the same request comes without this field. Meanwhile the round before can
-    still get its evaluation. An older aggregator refuses the field."""
+    still get its evaluation."""
 
     @model_validator(mode="after")
     def _consistent(self) -> "RoundSpec":
@@ -652,8 +652,6 @@ class AggregatorState(Answer):
     """The round that was opened or committed last."""
     replica: ReplicaView | None = None
     """Role of this aggregator, if there are several."""
-    takes_guests: bool = Field(default=False, exclude_if=is_absent)
-    """True if a round may have ``sharedRanges``."""
 
 
 class RoundLog(Answer):

@@ -224,11 +224,11 @@ class ClientConfig(Message):
     epochs: int | None = Field(default=None, ge=1)
     """Epochs per round, for the policy of a member's site."""
     local_steps: int | None = Field(default=None, ge=1, exclude_if=is_absent)
-    """Steps per round in place of epochs, for a site's policy. An older client refuses the field, and so the job."""
+    """Steps per round in place of epochs, for a site's policy."""
     newton: bool = Field(default=False, exclude_if=is_absent)
     """The released way to name the algorithm Newton."""
     algorithm: StrategySettings | None = Field(default=None, exclude_if=is_absent)
-    """Any other algorithm with code for the sites. An older client refuses the field, and so the job."""
+    """Any other algorithm with code for the sites."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)
     """For a model server of ``csv``: the columns of the model."""
     class_names: dict[str, str] | None = Field(default=None, exclude_if=is_absent)
@@ -236,19 +236,18 @@ class ClientConfig(Message):
     hosts: int | None = Field(default=None, ge=1, le=100_000, exclude_if=is_absent)
     """For a host: the number of its clients. The other fields describe the first one."""
     stateless: bool = Field(default=False, exclude_if=is_absent)
-    """The user's code is declared to keep nothing, which the client checks. An older client refuses the field."""
+    """The user's code is declared to keep nothing, which the client checks."""
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
-    """Secure sums and differential privacy. An older client refuses the field, and so the job."""
+    """Secure sums and differential privacy."""
     project: Name | None = Field(default=None, exclude_if=is_absent)
-    """The federation's project on whose cohort the job runs. An older client refuses the field, and so the job."""
+    """The federation's project on whose cohort the job runs."""
     baseline: BaselineConfig | None = Field(default=None, exclude_if=is_absent)
-    """The settings of ``training.localBaseline``. An older client refuses the field, and so the job."""
+    """The settings of ``training.localBaseline``."""
     training: TrainingConfig | None = Field(default=None, exclude_if=is_absent)
     """The training settings, if some trainers cannot follow them and have to refuse the job at their start, or if a
     member's group has its own batch size, for the audit log. Tasks have the settings that count."""
     group_training: tuple[GroupAmount, ...] | None = Field(default=None, max_length=100, exclude_if=is_absent)
-    """With secure sums, if groups train differently: the values of all groups, which each party signs. An older client
-    refuses the field, and so the job."""
+    """With secure sums, if groups train differently: the values of all groups, which each party signs."""
 
     @property
     def keeps_comparison(self) -> bool:

@@ -48,7 +48,6 @@ class TrainingSettings(Message):
     """The optimizer. Default SGD."""
     parameters: FreeForm = Field(default={})
     """Parameters of your own trainer. Default: none."""
-    # An older client refuses a task with one of the following, instead of training without it.
     local_steps: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
     """Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever they run out.
     Default: the number of steps follows from `epochs`."""

@@ -66,7 +66,7 @@ class Answer(Message):
 
 
 def is_absent(value: object) -> bool:
-    """Return whether a field is unset. ``exclude_if`` then omits it, so that older programs accept the message."""
+    """Return whether a field is unset. ``exclude_if`` then omits it, which keeps it out of stored digests."""
     return value is None or value is False
 
 

@@ -101,7 +101,7 @@ async def test_other_routes_jobs_and_callers_never_reach_the_aggregator():
                 assert (await hub.ask(method, f"/jobs/one{path}"))[0] == 404, path
         assert (await hub.ask("GET", "/jobs/two/v1/models/1"))[0] == 403
         assert (await hub.ask("GET", "/jobs/one/v1/models/1", shown="south"))[0] == 403
-        assert "upgrade fedjob-client" in (await hub.ask("POST", "/jobs/one/clients", shown=""))[1]
+        assert "ask the coordinator for an invitation" in (await hub.ask("POST", "/jobs/one/clients", shown=""))[1]
         length = str(MAX_BODY_BYTES + 1)
         assert (await hub.ask("PUT", "/jobs/one/v1/rounds/1/updates/0", b"x", Content_Length=length))[0] == 413
     assert not hub.seen

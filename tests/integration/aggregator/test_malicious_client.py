@@ -102,8 +102,7 @@ def test_a_malicious_client_changes_only_its_own_update_and_the_median_limits_it
         for token in (own["FEDJOB_AGGREGATOR_TOKEN"], own["FEDJOB_TOKEN"], made_by_aggregator):
             for method, path, body in [
                 ("GET", "/v1/info", None),
-                ("POST", "/v1/rounds/2/train", "{}"),
-                ("POST", "/v1/evaluate", "{}"),
+                ("POST", "/v1/steps", "{}"),
                 ("POST", "/predict", '{"samples": 10}'),
             ]:
                 assert status_of(victim + path, method, body, {"Fedjob-Token": token}) == 401, path

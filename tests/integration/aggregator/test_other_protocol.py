@@ -11,8 +11,10 @@ def test_a_member_with_another_protocol_is_named_in_the_status(tmp_path):
     groups = [{"name": "sites", "external": {}}]
     job = manifest("mixed", rounds=1, model={"name": "softmax"}, data={"name": "digits"}, clientGroups=groups)
     address = f"127.0.0.1:{free_port()}"
-    later = running_first(tmp_path, "import fedjob_protocol._codes.routes as routes; routes.PROTOCOL_VERSION = 8")
-    both = "the peer speaks protocol '8', this program speaks 1"
+    later = running_first(
+        tmp_path, "import fedjob_protocol._codes.routes as routes; routes.VERSIONS['Fedjob-Protocol'] = '8'"
+    )
+    both = "(protocol 8) cannot work with fedjob"
     with (
         live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", address) as run,
         hand_started(tmp_path, f"http://{address}", **later) as (member,),

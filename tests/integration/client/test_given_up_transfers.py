@@ -50,16 +50,17 @@ async def test_a_pod_reports_each_client_whose_transfer_it_gives_up(pod, step, s
     async with an_aggregator() as aggregator, an_api(client.url) as api:
         number = next(numbers)
         aggregator.serve(w=np.full(4, number, np.float32))
-        task, path = aggregator.task(number), f"/v1/{'host/' if hosts else ''}rounds/{number}/train"
+        task = aggregator.task(number) | {"clients": [0], "seeds": {0: 1}}
         if hosts:
             rule = {"weighting": "Uniform", "participants": 2, "scaleBits": 30}
-            task |= {"seeds": {0: 1, 1: 2}, "sumRule": rule, "sumUrl": task["destination"]["uploadUrl"]}
+            task |= {"clients": [0, 1], "seeds": {0: 1, 1: 2}}
+            task |= {"sumRule": rule, "sumUrl": task["destination"]["uploadUrl"]}
         # A first attempt without haste, so that a short deadline only has the transfer to wait for.
         for attempt, (code, limit) in enumerate([(400, 3600), (status, seconds)], 1):
             setattr(aggregator, step, deque([answering(code)] * 100))
             aggregator.failures.clear()
             task["destination"] = aggregator.destination(attempt=attempt, seconds=limit)
-            assert (answer := await api.call("POST", path, task))[0] == 200, answer
+            assert (answer := await api.call("POST", "/v1/steps", task))[0] == 200, answer
             await async_wait_until(lambda: len(aggregator.failures) == (hosts or 1), "the reports")
             for report in (json.loads(each.body) for each in aggregator.failures):
                 assert report["reason"] == "TransferFailed"

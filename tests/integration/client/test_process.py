@@ -52,14 +52,12 @@ async def test_pending_requests_get_a_response_when_the_client_stops(tmp_path: P
     with a_client(tmp_path, a_config(role="Evaluator")) as client:
         async with an_aggregator() as aggregator, an_api(client.url) as api:
             aggregator.on_fetch.append(never)
-            base = {"round": 1, "digest": aggregator.digest}
-            task = {"jobUid": "job-1", "base": base, "modelUrl": f"{aggregator.url}/model"}
-            waiting = asyncio.create_task(api.call("POST", "/v1/evaluate?wait=30", task))
+            waiting = asyncio.create_task(api.call("POST", "/v1/steps?wait=30", aggregator.evaluation(1)))
             await async_wait_until(lambda: not aggregator.on_fetch, "the download")
             client.process.send_signal(signal.SIGTERM)
             status, view = await asyncio.wait_for(waiting, WAIT_SECONDS)
             code = await asyncio.to_thread(client.process.wait, WAIT_SECONDS)
-    assert (status, view["state"], code) == (200, "Running", 0)
+    assert (status, view["answers"], code) == (200, {}, 0)
     assert "Traceback" not in (tmp_path / "log").read_text()
 
 

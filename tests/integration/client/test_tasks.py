@@ -109,7 +109,7 @@ async def test_a_task_is_trained_and_its_delta_uploaded(api, aggregator, number)
         "Content-Length": str(len(upload.body)),
         "Content-Type": "application/vnd.safetensors",
         "Fedjob-Token": SHOWN,
-        "Fedjob-Protocol": "1",
+        "Fedjob-Protocol": "2",
         "Fedjob-Job-Uid": "job-1",
         "Fedjob-Term": str(aggregator.term),
         "Fedjob-Attempt": "1",
@@ -144,7 +144,7 @@ async def test_the_same_work_is_trained_once_although_its_destination_changes(cl
     view = await api.until(number, "Reported")
     # Terms that are over do not count any more.
     late = aggregator.task(number, aggregator.destination("fifth", attempt=9))
-    status, answer = await api.call("POST", f"/v1/rounds/{number}/train", late)
+    status, answer = await api.call("POST", "/v1/steps", late)
     assert [upload.label for upload in aggregator.uploads] == ["third", "fourth"]
     assert aggregator.uploads[0].body == aggregator.uploads[1].body
     assert client.notes().count(f"train {number}") == 1
@@ -278,7 +278,7 @@ async def test_a_server_without_expect_support_still_gets_the_update(api, aggreg
 
 async def test_a_model_that_is_too_large_is_not_read(api, aggregator, number):
     aggregator.serve(w=np.full(50, 3.0))
-    await api.train(number, aggregator.task(number) | {"maxModelBytes": 100})
+    await api.train(number, aggregator.task(number) | {"origin": aggregator.origin(number - 1, maxModelBytes=100)})
     await async_wait_until(lambda: aggregator.failures, "the failure report")
     view = await api.view(number)
     assert view["reason"] == "TransferFailed"
@@ -286,8 +286,7 @@ async def test_a_model_that_is_too_large_is_not_read(api, aggregator, number):
 
 
 async def test_the_initial_model_is_uploaded_whole(api, aggregator):
-    body = {"jobUid": "job-1", "seed": 4, "destination": aggregator.destination()}
-    status, view = await api.call("POST", "/v1/init", body)
+    status, view = await api.call("POST", "/v1/steps", aggregator.initial_task())
     assert (status, view["round"]) == (200, 0)
     await api.until(0, "Reported")
     (upload,) = aggregator.uploads
@@ -300,10 +299,10 @@ async def test_invalid_requests_get_a_problem_response(api, aggregator):
     answers = {
         "bad-token": await api.call("GET", "/v1/info", Fedjob_Token="guess"),
         "unsupported-protocol": await api.call("GET", "/v1/info", Fedjob_Protocol="7"),
-        "wrong-job": await api.call("POST", "/v1/rounds/900/train", task | {"jobUid": "job-2"}),
-        "wrong-base": await api.call("POST", "/v1/rounds/899/train", task),
+        "wrong-job": await api.call("POST", "/v1/steps", task | {"jobUid": "job-2"}),
+        "wrong-base": await api.call("POST", "/v1/steps", task | {"round": 899}),
         "not-found": await api.call("POST", "/train"),
-        "bad-request": await api.call("POST", "/v1/rounds/900/train", task | {"modelUrl": "file:///etc/passwd"}),
+        "bad-request": await api.call("POST", "/v1/steps", task | {"origin": {"modelUrl": "file:///etc/passwd"}}),
         "method-not-allowed": await api.call("PUT", "/v1/info"),
         "too-large": await api.call("POST", "/predict", Content_Length=str(MAX_JSON_BODY_BYTES + 1)),
     }
@@ -325,12 +324,12 @@ async def test_a_client_reports_its_identity(api):
 async def test_a_model_is_evaluated_once_and_predicts(client, api, aggregator):
     aggregator.serve(w=np.full(4, 2, dtype=np.float32))
     aggregator.on_fetch.append(cut)
-    base = {"round": 70, "digest": aggregator.digest}
-    task = {"jobUid": "job-1", "base": base, "modelUrl": f"{aggregator.url}/model"}
-    views = await asyncio.gather(*(api.call("POST", "/v1/evaluate?wait=20", task) for _ in range(3)))
-    _, again = await api.call("POST", "/v1/evaluate", task)
+    task = aggregator.evaluation(70)
+    views = await asyncio.gather(*(api.call("POST", "/v1/steps?wait=20", task) for _ in range(3)))
+    _, again = await api.call("POST", "/v1/steps", task)
     status, prediction = await api.call("POST", "/predict", {"inputs": [1.5, 2]})
     assert all(view == again for _, view in views)
+    again = again["answers"]["2"]["value"]
     assert (again["state"], again["metrics"], again["examples"]) == ("Done", {"mean": 2.0}, 4)
     assert (again["reason"], again["message"]) == ("NonFiniteMetric", "left out because they are not finite: auc")
     assert client.notes().count("evaluate 70") == 1
@@ -341,18 +340,16 @@ async def test_a_model_is_evaluated_once_and_predicts(client, api, aggregator):
 async def test_a_model_that_has_moved_is_fetched_from_where_it_is_now(client, api, aggregator):
     # An aggregator that is started again has another address: the old one was tried until the evaluation failed.
     aggregator.serve(w=np.full(4, 3, dtype=np.float32))
-    task = {"jobUid": "job-1", "base": {"round": 80, "digest": aggregator.digest}}
-    _, before = await api.call("POST", "/v1/evaluate", task | {"modelUrl": "http://127.0.0.1:1/model"})
-    _, view = await api.call("POST", "/v1/evaluate?wait=20", task | {"modelUrl": f"{aggregator.url}/model"})
-    assert before["state"] == "Running"
-    assert (view["state"], view["metrics"]) == ("Done", {"mean": 3.0})
+    _, before = await api.call("POST", "/v1/steps", aggregator.evaluation(80, modelUrl="http://127.0.0.1:1/model"))
+    _, view = await api.call("POST", "/v1/steps?wait=20", aggregator.evaluation(80))
+    assert before["answers"] == {}
+    assert view["answers"]["2"]["value"]["metrics"] == {"mean": 3.0}
     assert client.notes().count("evaluate 80") == 1
 
 
 async def initial(api: Api, aggregator: FakeAggregator, **more: Any) -> dict[str, Any]:
     """Request an initial model and return the finished task."""
-    body = {"jobUid": "job-1", "seed": 4, "destination": aggregator.destination(), **more}
-    await api.call("POST", "/v1/init", body)
+    await api.call("POST", "/v1/steps", aggregator.initial_task(**more))
     return await api.until(0, "Reported", "Failed")
 
 

@@ -71,7 +71,7 @@ def test_a_removed_site_stays_out_after_restarts_and_fails_only_the_job_that_nee
     assert {each.client for record in spares.folder.rounds()[last + 1 :] for each in record.contributors} == {0, 1}
 
 
-def test_an_invitation_admits_one_key_and_an_old_client_is_told_to_upgrade(heart, tmp_path):
+def test_an_invitation_admits_one_key_and_a_plain_client_is_told_to_join(heart, tmp_path):
     heart.join(["north"])
     (before,) = heart.hub.view().sites
     with Agent(tmp_path / "thief", heart.home / "north.invitation", heart.agents["north"].file) as thief:

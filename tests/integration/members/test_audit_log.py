@@ -25,7 +25,7 @@ from tests.unit.client.asgi import serving
 NAMES = [column["name"] for column in COLUMNS]
 DESTINATION = {"term": 1, "attempt": 1, "bootId": "b", "deadlineSeconds": 600}
 URLS = {"uploadUrl": "http://127.0.0.1/up", "failureUrl": "http://127.0.0.1/failure"}
-INIT = {"jobUid": "uid-1", "seed": 1, "destination": DESTINATION | URLS}
+INIT = {"jobUid": "uid-1", "round": 0, "clients": [0], "seed": 1, "destination": DESTINATION | URLS}
 
 
 class Receipts:
@@ -96,8 +96,10 @@ async def test_every_answer_has_a_line_with_its_own_job(tmp_path):
             await server.ask("PUT", "/v1/job", a_job(2, "mlp"))
         problem = await server.ask("PUT", "/v1/job", a_job(3, label="absent"))
         await server.ask("PUT", "/v1/job", [])
-        await server.ask("POST", "/v1/survey", {"jobUid": "uid-1"})
-        await server.ask("POST", "/v1/rounds/4/train", {})
+        await server.ask(
+            "POST", "/v1/steps?wait=30", {"jobUid": "uid-1", "purpose": "Survey", "round": 0, "clients": [0]}
+        )
+        await server.ask("POST", "/v1/steps", INIT | {"round": 4})
         await server.ask("GET", "/v1/unknown")
     assert server.receipts.logged() == server.receipts.received
     lines = audit_lines(tmp_path)
@@ -125,7 +127,7 @@ async def test_an_update_waits_while_its_line_cannot_be_written(tmp_path, caplog
     async with a_member(tmp_path, csv_site(tmp_path)) as server:
         await server.ask("PUT", "/v1/job", a_job())
         server.on_upload = lambda: 503
-        await server.ask("POST", "/v1/init", INIT)
+        await server.ask("POST", "/v1/steps", INIT)
 
         def block_the_log():
             file.rename(kept)

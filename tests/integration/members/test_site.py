@@ -182,10 +182,11 @@ def test_a_model_uses_memory_only_for_the_bytes_received(asked):
     before = process.memory_info().rss
     base = {"round": 0, "digest": "sha256:" + "0" * 64}
     url = f"http://127.0.0.1:{server.server_port}/model"
-    task = {"jobUid": "uid", "base": base, "modelUrl": url, "maxModelBytes": 2 * GIBIBYTE}
-    assert call(server, "POST", "/v1/evaluate", task)[0] == 200
+    origin = base | {"modelUrl": url, "maxModelBytes": 2 * GIBIBYTE}
+    task = {"jobUid": "uid", "purpose": "Evaluation", "round": 0, "clients": [0], "origin": origin}
+    assert call(server, "POST", "/v1/steps", task)[0] == 200
     assert server.asked.wait(30)
-    assert call(server, "POST", "/v1/evaluate?wait=1", task)[0] == 200
+    assert call(server, "POST", "/v1/steps?wait=1", task)[0] == 200
     assert process.memory_info().rss - before < 64 << 20
 
 
@@ -208,7 +209,8 @@ def test_the_audit_log_has_an_update_that_the_server_claims_to_refuse(folder, tm
         assert call(server, "PUT", "/v1/job", a_job())[0] == 200
         urls = {"uploadUrl": f"{url}/update", "failureUrl": f"{url}/failure"}
         destination = {"term": 1, "attempt": 1, "bootId": "boot", "deadlineSeconds": 60, **urls}
-        assert call(server, "POST", "/v1/init", {"jobUid": "uid", "seed": 1, "destination": destination})[0] < 300
+        task = {"jobUid": "uid", "round": 0, "clients": [0], "seed": 1, "destination": destination}
+        assert call(server, "POST", "/v1/steps", task)[0] < 300
         update = server.kept.get(timeout=60)
     lines = [json.loads(line) for line in (tmp_path / "state" / "audit.jsonl").read_text().splitlines()]
     assert ("init", len(update)) in [(line["task"], line["sent_bytes"]) for line in lines]

@@ -133,12 +133,7 @@ async def test_a_client_counts_trainings_outcomes_and_bytes(tmp_path):
             await api.until(1, "Reported")
             await api.train(2, remote.task(2, fail=True))
             await api.until(2, "Failed")
-            evaluation = {
-                "jobUid": "job-1",
-                "base": {"round": 0, "digest": remote.digest},
-                "modelUrl": f"{remote.url}/model",
-            }
-            assert (await api.call("POST", "/v1/evaluate?wait=20", evaluation))[0] == 200
+            assert (await api.call("POST", "/v1/steps?wait=20", remote.evaluation(0)))[0] == 200
             model = remote.model
         seen = scrape(url)
     assert seen["fedjob_client_build_info", __version__] == 1

@@ -1,6 +1,5 @@
 """Record what a commit offers and stores. A part that exists is never written again."""
 
-import json
 import os
 import shutil
 import sys
@@ -8,8 +7,6 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from tests.released.examples import manifests, run_example
-from tests.released.modules import defined_names
 from tests.released.outputs import output_keys
 from tests.released.recording.algorithms import write_algorithms
 from tests.released.recording.clients import write_clients
@@ -37,10 +34,6 @@ def surface(release, path):
     path.write_text(command(python, "-P", HERE / "surface.py", release.checkout(), seconds=600))
 
 
-def modules(release, path):
-    path.write_text("".join(f"{line}\n" for line in defined_names(release.checkout())))
-
-
 def adapters(release, path):
     variables = os.environ | {"PYTHONPATH": release.python_path()}
     path.write_text(
@@ -54,14 +47,15 @@ def outputs(release, path):
 
 
 def examples(release, path):
-    how = {"python": ADAPTERS, "python_path": release.python_path()}
-    digests = {name: run_example(release, name, path.parent / name, **how) for name in manifests(release.checkout())}
-    path.write_text(json.dumps(digests, indent=1) + "\n")
+    folder = release.checkout() / "examples"
+    files = (file for file in sorted(folder.rglob("*.yaml")) if "kind: FederatedJob" in file.read_text())
+    path.write_text("".join(f"{file.relative_to(folder)}\n" for file in files))
 
 
-def on_api_server(file, release, path):
+def among_its_tests(file, release, path):
     test = shutil.copy(HERE / "recording" / file, release.checkout() / "tests/api/test_record.py")
     variables = os.environ | {"RECORD_TO": str(path), "FEDJOB_REQUIRE_CLUSTER": "1"}
+    variables["RECORD_PROGRAMS"] = str(HERE / "recording/programs")
     command(
         release.programs(".dev") / "python", "-m", "pytest", test, cwd=release.checkout(), env=variables, seconds=600
     )
@@ -80,12 +74,12 @@ PARTS = {
     "torch-script": partial(write_script, "torch_script.py", ADAPTERS),
     "project": partial(written_by, write_project),
     "surface.txt": surface,
-    "modules.txt": modules,
     "outputs.txt": outputs,
     "adapters.txt": adapters,
-    "examples.json": examples,
-    "cluster.json": partial(on_api_server, "on_api_server.py"),
-    "claim": partial(on_api_server, "kept_claim.py"),
+    "examples.txt": examples,
+    "cluster.json": partial(among_its_tests, "on_api_server.py"),
+    "pods": partial(among_its_tests, "pods.py"),
+    "claim": partial(among_its_tests, "kept_claim.py"),
 }
 
 

@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 
 HOLD = """
 import asyncio, pathlib
-from fedjob_aggregator.service import Service
+from fedjob_aggregator._service.rounds import RoundService as Service
 
 step = Service.{step}
 

@@ -94,8 +94,6 @@ def _set_up(federation, tables):
         (federation.folder / site).mkdir()
         table.to_csv(federation.folder / site / "patients.csv", index=False)
         options = ["--data=patients=patients.csv", "--set=data.patients.group=patient_id", "--yes"]
-        if site == "lake":
-            options.append("--set=data.patients.heldOut=0.2")
         federation.join(site, f"../hub/{site}.invitation", *options)
     code = federation.ask(SITES[-1], "keys")["code"]
     for site in SITES:

@@ -49,6 +49,6 @@ def write_sites(programs, folder):
         at_site(programs, folder / name, "ledger", "create", "registry", "--site=site.yaml")
     for name, spec in SPECS.items():
         (folder / f"{name}.yaml").write_text(yaml.safe_dump(manifest(name, **COMMON, **spec)))
-        run_with_sites(folder, f"{name}.yaml", name, server=programs, members=[programs] * 3)
+        run_with_sites(folder, f"{name}.yaml", name, programs)
     ledger = at_site(programs, folder / SITES[0], "ledger", "show", "--site=site.yaml")
     finish(folder, {"keys": keys, "ledger": ledger})

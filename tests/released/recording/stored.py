@@ -63,7 +63,7 @@ def write_stored(programs, folder):
         undisturbed[name] = ask("run", f"{name}.yaml")["status"]["model"]["digest"]
         _interrupt(programs, folder, name)
     for number in (1, 2):
-        assert train_session(folder, number, server=programs, member=programs)["phase"] == "Complete"
+        assert train_session(folder, number, programs)["phase"] == "Complete"
     runs = {
         name: {
             "digests": [record["digest"] for record in ask("rounds", name)],

@@ -1,18 +1,11 @@
 """Errors in programs that use click themselves."""
 
-import importlib
 import pickle
 
 import click
-import pytest
 from click.testing import CliRunner
 
 import fedjob
-
-
-def test_a_command_error_is_an_exception_of_click():
-    with pytest.raises(click.ClickException, match="no job"):
-        raise importlib.import_module("fedjob").CommandError("no job")
 
 
 def test_an_error_ends_the_command_of_another_program_with_its_text_and_exit_code():

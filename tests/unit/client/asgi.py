@@ -8,7 +8,7 @@ from typing import Any
 
 from fastapi import FastAPI
 
-from fedjob_client._tasks.trainer_thread import Loaded
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client.app import create_app
 from fedjob_client.settings import Settings
 

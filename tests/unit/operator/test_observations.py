@@ -16,7 +16,7 @@ from fedjob_operator._core.state.actions import (
 from fedjob_operator._core.state.observed import PodRole, ReplicaSeen
 from fedjob_operator._observations import Observations
 from fedjob_protocol._codes.errors import ErrorCode
-from fedjob_protocol._messages.client_api import TaskState, TaskView
+from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._steps.api import ClientAnswer, StepView
 from tests.support.builders import BOOT, a_job, at, callee, chain_digest, info, of_type, pod, record, seen, settled
@@ -146,7 +146,7 @@ def test_a_rejection_that_reveals_stale_state_triggers_a_refresh(kind, code, is_
 
 def test_an_accepted_task_is_recorded_with_its_full_scope():
     observations = knowing_state()
-    observations.learn(TASK, TaskView(round=1, state=TaskState.FETCHING, term=1, attempt=1))
+    observations.learn(TASK, StepView(round=1, state=TaskState.FETCHING, term=1, attempt=1))
     assert observations.look(PODS).accepted == {0: f"task/0/client-0-0/1/1/1/{BOOT}/0"}
 
 

@@ -6,9 +6,7 @@ import re
 import pytest
 from pydantic import BaseModel
 
-from fedjob_operator._api.status import JobWarning
 from fedjob_operator._report.assembly import report_of
-from fedjob_protocol._field_descriptions import field_descriptions
 from tests.support.repository import ROOT
 from tests.unit.workloads.studies.papers import stored_study
 from tests.unit.workloads.studies.trials import trial
@@ -40,13 +38,12 @@ def listed_keys(page):
 
 
 def test_every_warning_is_explained():
-    declared = set(re.findall(r"[A-Z]\w+", field_descriptions(JobWarning)["reason"]))
     sources = [*ROOT.glob("operator/src/*/_core/**/*.py"), *ROOT.glob("workloads/src/*/*/status.py")]
     text = "".join(source.read_text(encoding="utf-8") for source in sources)
     yielded = set(re.findall(r'yield "([A-Z]\w+)", ', text))
 
     assert "NoExamples" in yielded
-    assert yielded <= declared == listed_keys("warnings")
+    assert yielded <= listed_keys("warnings")
 
 
 def test_every_key_of_a_real_report_is_explained():

@@ -1,10 +1,8 @@
 """A module's path says whether it is public, and every path that the code spells out exists."""
 
 import ast
-import importlib
 import re
 
-from fedjob_protocol._compat.old_names import _WITH_FILE, MOVED
 from fedjob_protocol._packages import OUR_PACKAGES
 from tests.support.repository import DISTRIBUTIONS, ROOT, section, source_modules
 
@@ -54,14 +52,6 @@ def test_every_module_in_a_string_exists():
     """A lookup in ``sys.modules`` takes a wrong name for a module that is not loaded, so nothing else would fail."""
     paths = set()
     for module, file in MODULES.items():
-        if "._compat" not in module:
+        if not module.endswith(".stored_names"):
             paths.update(DOTTED_PATH.findall(file.read_text(encoding="utf-8")))
     assert sorted(path for path in paths - LOGGER_NAMES if not exists(path)) == []
-
-
-def test_every_old_path_leads_to_modules_that_exist():
-    for package in OUR_PACKAGES:
-        importlib.import_module(package)
-    successors = {successor for listed in MOVED.values() for successor in listed}
-    assert successors - MODULES.keys() == set()
-    assert MOVED.keys() & MODULES.keys() == _WITH_FILE

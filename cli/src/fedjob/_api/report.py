@@ -36,8 +36,6 @@ class Report:
     `print` shows its estimates and warnings, and a notebook shows its page.
     """
 
-    _draft_notes: Sequence[str] = ()  # for a report that an earlier release has pickled
-
     def __init__(self, content: document.Report, draft_notes: Sequence[str] = ()) -> None:
         self._content = content
         self._draft_notes = draft_notes  # the choices that `fit` has made for the user

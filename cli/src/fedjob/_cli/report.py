@@ -9,6 +9,7 @@ from pathlib import Path
 from fedjob._api.report import Report
 from fedjob._cli.output import say
 from fedjob._cluster.client import Cluster
+from fedjob._errors import UsageError
 from fedjob._local.folder import RunFolder
 from fedjob._local.locations import Location
 from fedjob._results.report import read_report
@@ -41,12 +42,13 @@ def write_report(
 
 
 def _default_format(file: Location | None) -> str:
-    """Return html whatever the file's ending, since release 0.2.0 did. Warn of an ending such as ``.csv``."""
+    """Return the format that a file's ending names, by default html. Refuse an ending that no format has."""
     ending = Path(file or "").suffix.lower().removeprefix(".")
-    if ending in ("json", "csv", "docx", "odt", "pdf", "xlsx"):
-        remedy = f"add -o {ending}" if ending in ("json", "csv") else "print it in a browser, or convert it with pandoc"
-        say(f"warning: {file} gets HTML; for {ending}, {remedy}", stream=sys.stderr)
-    return "html"
+    if ending in ("docx", "odt", "pdf", "xlsx"):
+        raise UsageError(
+            f"{file}: a report is HTML, JSON or CSV; print its HTML in a browser, or convert it with pandoc"
+        )
+    return ending if ending in ("json", "csv") else "html"
 
 
 def _later_run(folder: Path) -> Path | None:

@@ -20,7 +20,7 @@ from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.types import ConditionStatus, Document, as_object, entries
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
+from fedjob_protocol._codes.routes import TOKEN_HEADER, VERSIONS
 from fedjob_protocol._federation.routes import ADMIN_PORT
 
 START_SECONDS: Final = 180.0
@@ -74,7 +74,7 @@ class ClusterHub:
         cluster = self.cluster
         _, hub = self._wait_until_ready()
         token = b64decode(cluster.request("GET", cluster.path(SECRETS, hub.secret))["data"]["token"]).decode()
-        headers = {TOKEN_HEADER: token, PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Content-Type": "application/json"}
+        headers = {TOKEN_HEADER: token, **VERSIONS, "Content-Type": "application/json"}
         url = cluster.path(PODS, f"https:{hub.pod}:{ADMIN_PORT}") + f"/proxy{path}"
         with cluster.stream(method, url, body, headers) as answer:
             return answer.read()

@@ -299,8 +299,7 @@ class ClusterJob:
         if uid not in self._headers:
             secret = pod["metadata"]["annotations"][READER_SECRET_ANNOTATION]
             token = b64decode(self.cluster.request("GET", self.cluster.path(SECRETS, secret))["data"]["token"]).decode()
-            version = str(routes.PROTOCOL_VERSION)
-            self._headers = {uid: {routes.TOKEN_HEADER: token, routes.PROTOCOL_HEADER: version}}
+            self._headers = {uid: {routes.TOKEN_HEADER: token, **routes.VERSIONS}}
         with observer().waiting(f"reading {path} of job {self.name}") as show:
 
             def on_bytes(received: int, expected: int | None) -> None:

@@ -38,6 +38,7 @@ from fedjob_operator._core.lifecycle.finished import resume_point
 from fedjob_operator._core.steps.stopping import better_model
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
 from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._registry.references import module_of
 
@@ -46,25 +47,6 @@ MAX_BASE: Final = 35
 WITHOUT_PRIVACY: Final = (
     "this cluster does not keep spec.privacy, so no job was created; upgrade the chart with its CRD"
 )
-_UPGRADE: Final = "upgrade the chart with its CRD"
-_TOO_OLD: Final = {
-    r'unknown field "spec\.code"': f"this cluster's fedjob cannot take code; {_UPGRADE}, {WITHOUT_CODE}",
-    r'unknown field "(spec\.code\.(git|requirements)|\S*data\.claimName)"': (
-        f"this cluster's fedjob knows neither code.git, code.requirements nor data.claimName; {_UPGRADE}"
-    ),
-    r'unknown field "spec.strategy.traits|spec.strategy.name: Invalid value': (
-        f"this cluster's fedjob cannot run your own algorithm; {_UPGRADE}"
-    ),
-    r'unknown field "\S*\.(args|torchrunProcesses)"|\.trainer: Invalid value': (
-        f"this cluster's fedjob cannot run scripts; {_UPGRADE}"
-    ),
-    r"\.(gpus|image): Forbidden: is not allowed for external groups(?!, except)": (
-        f"this cluster's fedjob cannot give sites gpus or an image; {_UPGRADE}"
-    ),
-    r'unknown field "spec\.privacy': WITHOUT_PRIVACY,
-    r'unknown field "\S*external\.federation': WITHOUT_FEDERATIONS,
-}
-"""The words with which an older CRD refuses a job, and their explanations."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -247,8 +229,8 @@ def _try_creation(cluster: Cluster, document: Document, options: SubmitOptions) 
             return True
         if error.reason == "AlreadyExists":
             message = f"{error.message}; to delete it first, use {option('--replace', 'True')}"
-        elif known := next((text for words, text in _TOO_OLD.items() if re.search(words, error.message)), None):
-            message = known
+        elif "unknown field" in error.message:  # the manifest is valid, so the CRD is older than this program
+            message = f"{error.message}; upgrade the chart with its CRDs to fedjob {__version__}"
         else:
             raise
         raise ClusterError(message, reason=error.reason) from error

@@ -74,5 +74,5 @@ class AggregatorSource:
         return downloaded(partial(self._read, path)), path
 
     def _read(self, path: str, write: Callable[[bytes], None] | None = None) -> bytes:
-        headers = {routes.TOKEN_HEADER: self.token, routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION)}
+        headers = {routes.TOKEN_HEADER: self.token, **routes.VERSIONS}
         return call(self.url + path, "the aggregator", headers=headers, authority=self.authority, write=write)

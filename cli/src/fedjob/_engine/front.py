@@ -55,7 +55,7 @@ async def send_report(
     """
     headers = {
         routes.TOKEN_HEADER: credential(job_key, pod_holder(PodRole.AGGREGATOR, index)),
-        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+        **routes.VERSIONS,
     }
     url = f"{root}{routes.SESSIONS_PATH}?wait={wait:g}"
     body = report.model_dump(mode="json", by_alias=True)

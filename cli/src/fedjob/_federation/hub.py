@@ -19,7 +19,7 @@ from fedjob._federation.folder import NO_HUB, FederationFolder, check_name, find
 from fedjob._local.http import error_detail
 from fedjob._observer import observer
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION, TOKEN_HEADER
+from fedjob_protocol._codes.routes import TOKEN_HEADER, VERSIONS
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
@@ -62,7 +62,7 @@ class LocalHub:
         import urllib3  # noqa: PLC0415 - slow, and only federations need it
 
         access = self._folder.access()
-        headers = {TOKEN_HEADER: access.token, PROTOCOL_HEADER: str(PROTOCOL_VERSION)}
+        headers = {TOKEN_HEADER: access.token, **VERSIONS}
         headers |= {"Content-Type": "application/json", "Connection": "close"}
         try:
             with urllib3.connection_from_url(access.url, retries=False, timeout=ANSWER_SECONDS) as pool:
@@ -159,7 +159,7 @@ class Hub:
 
 
 def as_body(message: BaseModel) -> bytes:
-    """Return a message as JSON. Without its defaults, an older hub refuses only the new fields that are in use."""
+    """Return a message as JSON."""
     return message.model_dump_json(by_alias=True, exclude_defaults=True).encode()
 
 
@@ -169,7 +169,7 @@ def parsed_answer(kind: type[_Answer], content: bytes, federation: str) -> _Answ
         return kind.model_validate_json(content)
     except ValidationError as error:
         problem = f"the answer of the hub of {federation} cannot be read: {error.errors()[0]['msg']}"
-        raise ProgramError(f"{problem}; if the hub is newer, upgrade fedjob") from None
+        raise ProgramError(problem) from None
 
 
 def find_hub(name: str, cluster: Cluster | None = None, near: Path | None = None) -> Hub:

@@ -167,6 +167,8 @@ def next_steps(view: FederationView, where: str = "", catalogue: Catalogue | Non
     invited = _sites_in(view, SiteState.INVITED)
     joined = _sites_in(view, SiteState.CONNECTED, SiteState.ABSENT)
     unconfirmed = [site.name for site in view.sites if site.name in joined and not site.has_confirmed]
+    for mismatch, sites in by_finding((site.name, site.mismatch) for site in view.sites if site.mismatch).items():
+        yield f"ask {sites} to upgrade: {mismatch}"
     if listed or not (joined or invited):
         yield f"invite sites: fedjob federation invite {view.name} {' '.join(listed) or 'SITE…'}{where}"
     if invited:

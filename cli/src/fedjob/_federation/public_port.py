@@ -18,7 +18,7 @@ from fedjob._errors import FedjobError, UsageError
 from fedjob._federation.credentials import ResearcherCredentials
 from fedjob._federation.folder import NO_HUB
 from fedjob_protocol._codes.errors import ErrorCode, ProblemDetails, quote
-from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
+from fedjob_protocol._codes.routes import VERSIONS
 from fedjob_protocol._federation.routes import SITE_HEADER
 from fedjob_protocol._http.authority import server_context
 from fedjob_protocol._http.proxies import proxies_for
@@ -47,7 +47,7 @@ class PublicPort:
 
     def send(self, method: str, path: str, body: bytes | None, credential: str | None = None) -> bytes:
         """Return the body of a successful answer."""
-        headers = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Content-Type": "application/json"}
+        headers = {**VERSIONS, "Content-Type": "application/json"}
         if credential:
             headers[SITE_HEADER] = credential
         try:

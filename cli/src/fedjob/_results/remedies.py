@@ -16,7 +16,6 @@ from fedjob_operator._core.diagnostics.transfers import REMEDIES
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._codes.reasons import ACTIONABLE, NO_ROOM, Reason
-from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN
 from fedjob_protocol.config import CLAIM_FOLDER
 
 _CONSEQUENCES: Final = frozenset(
@@ -157,11 +156,6 @@ _SPECIFIC: Final[dict[str, dict[str, str]]] = {
         r"low on resource: ([\w-]+)": (
             "The node ran short of {0}, which does not count as a failure. If that happens often, set requests in "
             "`template` that are closer to the real use."
-        ),
-    },
-    Reason.INVALID_SPEC: {
-        rf"FEDJOB_CONFIG: (?:{OLD_CLIENT_PATTERN})": (
-            "The fedjob in the group's image is too old to run scripts. Rebuild the image on the current one."
         ),
     },
     Reason.TRAINER_ERROR: {

@@ -4,7 +4,3 @@ A request passes from `_http` to `_service`, which asks the state machine in `_r
 and files. Start with `_rounds`. The program imports only the protocol. It uses no GPU: it sums at nearly the rate of a
 socket, and so its image needs no CUDA.
 """
-
-from fedjob_protocol._compat import old_names
-
-old_names.install(__name__)

@@ -11,7 +11,3 @@ strict site's *history* has the sets of rows that its jobs have used. A *turn* i
 
 This file must not import NumPy: `fedjob_client._command` first sets the number of threads.
 """
-
-from fedjob_protocol._compat import old_names
-
-old_names.install(__name__)

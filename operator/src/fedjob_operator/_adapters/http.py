@@ -2,12 +2,9 @@
 
 The reconcile loop passes each action, such as opening a round, to `HttpPrograms`. That maps it to a route, adds the
 pod's credential, and parses the answer or raises `CallError`. The loop repeats failed calls.
-
-*Released* routes and tasks are those of clients from earlier releases of fedjob.
 """
 
 import asyncio
-import re
 from collections.abc import Callable, Mapping, Sized
 from contextlib import nullcontext
 from dataclasses import KW_ONLY, dataclass
@@ -21,29 +18,25 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob_operator._adapters.connections import Share
 from fedjob_operator._api.problems import path_of
-from fedjob_operator._compat.clients import RELEASED_ROUTES, released_task, step_view
 from fedjob_operator._core.state import actions
 from fedjob_operator._core.state.actions import AnyCall, Call
 from fedjob_operator._core.state.roles import PodRole
 from fedjob_operator._ports import CallError
 from fedjob_protocol._codes import routes
-from fedjob_protocol._codes.errors import ErrorCode, ProblemDetails, Refusal
-from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.errors import ProblemDetails, Refusal
 from fedjob_protocol._codes.routes import check_protocol
-from fedjob_protocol._messages.client_api import ClientInfo, EvaluationView, SurveyView, TaskView
+from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import Counts
 from fedjob_protocol._messages.party_api import (
     PartyView,
-    RevealTask,
     RosterTask,
 )
 from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._privacy.credentials import credential
 from fedjob_protocol._privacy.tls import verified
-from fedjob_protocol._registry.references import OLD_CLIENT_PATTERN, is_script
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
-from fedjob_protocol.wire import MAX_MESSAGE, Message, printable
+from fedjob_protocol.wire import MAX_MESSAGE, Message
 
 WATCH_SECONDS: Final = 5
 """Duration of one long poll of an open round, and so the interval of progress updates."""
@@ -59,13 +52,7 @@ ANSWER_SECONDS: Final = 10.0
 MAX_ANSWER_BYTES: Final = 8 << 20
 """Size limit of an aggregator's answer; it abridges the view of a large round to fit."""
 MAX_CLIENT_BYTES: Final = 1 << 20
-_CLIENT_ANSWERS: Final = (ClientInfo, StepView, TaskView, EvaluationView, SurveyView, PartyView)
-_STEP_ROUTES: Final[Mapping[type[Message], tuple[str, type[Message]]]] = {
-    StepTask: (routes.STEP_PATH, StepView),
-    RosterTask: (routes.ROSTER_PATH, PartyView),
-    RevealTask: (routes.REVEAL_PATH, PartyView),
-    **RELEASED_ROUTES,
-}
+_CLIENT_ANSWERS: Final = (ClientInfo, StepView, PartyView)
 
 
 class _TooLargeError(CallError):
@@ -115,26 +102,15 @@ class HttpPrograms:
         async with share.connection() if share else nullcontext():
             status, raw, headers = await self._send(action, request)
         where = f"{request.method} {action.pod.url}{request.path}"
+        check_answer(where, headers)
         if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise _explained(action, status_error(where, status, raw))
+            raise status_error(where, status, raw)
         try:
-            check_protocol(headers.get(routes.PROTOCOL_HEADER))
-            answer = request.answer.model_validate_json(raw)
-        except Refusal as error:
-            raise CallError(f"{error.detail} ({where})", code=error.code) from error
+            return request.answer.model_validate_json(raw)
         except ValidationError as error:
             first = error.errors()[0]
             problem = f"{path_of(first['loc'])}: {first['msg']}"
-            message = f"{where}: the answer is not a valid {request.answer.__name__}: {problem}"
-            release = headers.get(routes.VERSION_HEADER, "0.1.0 or older")[:40]
-            is_other_release = routes.PROTOCOL_HEADER in headers and release != routes.__version__
-            if not is_other_release:
-                raise CallError(message) from error
-            versions = f"the peer is fedjob {printable(release)}, this program is {routes.__version__}"
-            raise CallError(f"{versions}; {message}", code=ErrorCode.UNSUPPORTED_PROTOCOL) from error
-        if isinstance(action, actions.AskClients) and action.api is not actions.ClientApi.STEPS:
-            return step_view(action.task, answer)  # converts the answer of an earlier release
-        return answer
+            raise CallError(f"{where}: the answer is not a valid {request.answer.__name__}: {problem}") from error
 
     async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
         """Return status, body and headers of the answer."""
@@ -198,31 +174,22 @@ def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case pe
             return _HttpCall("PUT", routes.JOB_PATH, ClientInfo, action.config, wait=LOAD_SECONDS)
         case actions.Dismiss():
             return _HttpCall("POST", routes.DISMISSAL_PATH, ClientInfo, action.notice, wait=LOAD_SECONDS)
-        case actions.StartTask() | actions.AskClients():
-            return _step_request(action)
+        case actions.StartTask():
+            return _HttpCall("POST", routes.STEP_PATH, StepView, action.task)
+        case actions.AskClients() if _is_for_several(action.task):
+            return _long_poll(routes.STEP_PATH, StepView, action.task)
+        case actions.AskClients():
+            path = f"{routes.STEP_PATH}?wait={EVALUATE_WAIT_SECONDS}"
+            return _HttpCall("POST", path, StepView, action.task, wait=EVALUATE_WAIT_SECONDS)
         case actions.ReadProgress():
             return _HttpCall("GET", routes.ROUND_PATH.format(round_number=action.round), StepView)
         case actions.AskParty():
-            path, answer = _STEP_ROUTES[type(action.task)]
-            return _long_poll(path, answer, action.task)
+            path = routes.ROSTER_PATH if isinstance(action.task, RosterTask) else routes.REVEAL_PATH
+            return _long_poll(path, PartyView, action.task)
         case actions.SendSeeds():
             return _HttpCall("PUT", routes.SEEDS_PATH.format(round_number=action.round), RoundView, action.seeds)
         case actions.CountExamples():
             return _long_poll(routes.HOST_COUNTS_PATH, Counts, action.request)
-
-
-def _step_request(action: actions.StartTask | actions.AskClients) -> _HttpCall:
-    is_host = action.api is actions.ClientApi.RELEASED_HOST
-    body = action.task if action.api is actions.ClientApi.STEPS else released_task(action.task, is_host=is_host)
-    path, answer = _STEP_ROUTES[type(body)]
-    if isinstance(action, actions.StartTask):
-        return _HttpCall("POST", path.format(round_number=action.round), answer, body)
-    if _is_for_several(body):
-        return _long_poll(path, answer, body)
-    # A client of an earlier release answers a survey of its table only when that is complete.
-    is_long_poll = answer in (StepView, EvaluationView)
-    wait = EVALUATE_WAIT_SECONDS if is_long_poll else LOAD_SECONDS
-    return _HttpCall("POST", f"{path}?wait={EVALUATE_WAIT_SECONDS}", answer, body, wait=wait)
 
 
 def _max_bytes(request: _HttpCall) -> int:
@@ -260,7 +227,7 @@ async def send_request(
     """
     headers = {
         "Accept-Encoding": "identity",  # a small answer could unpack to a large one
-        routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+        **routes.VERSIONS,
         routes.TOKEN_HEADER: token,
     }
     data: bytes | BytesIO | None = None
@@ -300,13 +267,12 @@ def _unusable(response: aiohttp.ClientResponse, problem: str, kind: type[CallErr
     return kind(f"{response.method} {response.url}: the answer {problem}")
 
 
-def _explained(action: Call, error: CallError) -> CallError:
-    """Give a reason and a remedy to the answer of a member that does not know scripts."""
-    config = action.config if isinstance(action, actions.ConfigureClient) else None
-    if config is None or not is_script(config.trainer) or not re.search(OLD_CLIENT_PATTERN, str(error)):
-        return error
-    problem = f"the client's fedjob is too old to run the script {config.trainer}; upgrade fedjob-client at that site"
-    return CallError(f"{Reason.REFUSED_BY_SITE}: {problem}", code=ErrorCode.BAD_REQUEST)
+def check_answer(where: str, headers: Mapping[str, str]) -> None:
+    """Raise `CallError` if an answer comes from a program with another protocol."""
+    try:
+        check_protocol(headers)
+    except Refusal as error:
+        raise CallError(f"{error.detail} ({where})", code=error.code) from error
 
 
 def status_error(where: str, status: int, raw: bytes) -> CallError:

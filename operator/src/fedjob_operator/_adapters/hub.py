@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 import aiohttp
 from pydantic import ValidationError
 
-from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, send_request, status_error
+from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, check_answer, send_request, status_error
 from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.key_ids import has_ed25519
@@ -207,9 +207,10 @@ async def call_peer(
     where = f"{method} {url.partition('?')[0]}"
     try:
         target = verified(via(url)) if via else verified(url, peer.authority)
-        status, raw, _ = await send_request(session, method, target, peer.token, body=body, wait=wait, most=most)
+        status, raw, headers = await send_request(session, method, target, peer.token, body=body, wait=wait, most=most)
     except (aiohttp.ClientError, OSError, TlsError) as error:
         raise CallError(f"{where}: {type(error).__name__}: {error}") from error
+    check_answer(where, headers)
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         raise status_error(where, status, raw)
     return raw
@@ -220,4 +221,4 @@ def parse_view(kind: type[View], raw: bytes) -> View:
     try:
         return kind.model_validate_json(raw)
     except ValidationError as error:
-        raise CallError(f"the hub's answer is not a valid {kind.__name__}; use one version of fedjob") from error
+        raise CallError(f"the hub's answer is not a valid {kind.__name__}") from error

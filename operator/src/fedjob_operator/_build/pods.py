@@ -337,7 +337,7 @@ def _client_container(
         default_image = images.client_torch
     # The evaluator's index is 0, so it has the image of that client's group.
     group = client_group(job, config.index)
-    if code and not code.fallback:  # a client that is too old to unpack code refuses this field
+    if code and not code.fallback:
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients
     # that hang.

@@ -14,7 +14,6 @@ from datetime import datetime
 from typing import Any, Final
 
 from pydantic import Field
-from typing_extensions import override
 
 from fedjob_protocol._records.local_baseline import Confusions, Rocs
 from fedjob_protocol._schemas.study_result import HypothesisTest
@@ -437,15 +436,6 @@ class Report(Answer):
     predictor: str = Field(default="", exclude=True)
     """The scale of the intercept, if it is not that of the outcome."""
     has_model: bool = Field(default=True, exclude=True)
-
-    @override
-    def __setstate__(self, state: dict[Any, Any]) -> None:
-        """Give a report that an earlier release has pickled the defaults of newer fields."""
-        fields = type(self).model_fields.items()
-        defaults = {
-            name: field.get_default(call_default_factory=True) for name, field in fields if not field.is_required()
-        }
-        super().__setstate__(state | {"__dict__": defaults | state["__dict__"]})
 
     @property
     def terms(self) -> list[Coefficient]:

@@ -1,14 +1,21 @@
 """Paths, headers, media types and ports of the HTTP APIs, and the version of the protocol."""
 
+import re
+from collections.abc import Mapping
 from typing import Final
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
-PROTOCOL_VERSION = 1
-"""Version of the messages in this package; header ``Fedjob-Protocol`` of every request and answer."""
+PROTOCOL_VERSION: Final = 2
+"""Number of all that programs send each other. Raise it in each release that changes a message, a route or their use.
+
+Programs work together if their numbers are equal. Nothing else tells a peer's abilities.
+"""
+
+_VERSION: Final = re.compile(r"[0-9][0-9a-z.+]{0,39}")
 
 SAFETENSORS_MEDIA_TYPE: Final = "application/vnd.safetensors"
 
@@ -17,7 +24,9 @@ TOKEN_HEADER: Final = "Fedjob-Token"  # noqa: S105 - the header's name
 removes."""
 PROTOCOL_HEADER: Final = "Fedjob-Protocol"
 VERSION_HEADER: Final = "Fedjob-Version"
-"""The release of the program that answers, for error messages. Clients send theirs too, from 0.5.0 on."""
+"""The release of the sender, for error messages."""
+VERSIONS: Final = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), VERSION_HEADER: __version__}
+"""Headers of every request and answer."""
 TERM_HEADER: Final = "Fedjob-Term"
 """A number that rises whenever another operator or leading aggregator takes over the job."""
 ATTEMPT_HEADER: Final = "Fedjob-Attempt"
@@ -79,22 +88,12 @@ STANDBY_PATH: Final = "/v1/replication/standbys/{name}"
 COPY_PATH: Final = "/v1/replication/checkpoints/{file}"
 
 STEP_PATH: Final = "/v1/steps"
-TRAIN_PATH: Final = "/v1/rounds/{round_number}/train"
-INIT_PATH: Final = "/v1/init"
-EVALUATE_PATH: Final = "/v1/evaluate"
-SURVEY_PATH: Final = "/v1/survey"
 INFO_PATH: Final = "/v1/info"
 PULSE_PATH: Final = "/v1/pulse"
 JOB_PATH: Final = "/v1/job"
 DISMISSAL_PATH: Final = "/v1/dismissal"
 
-HOST_TRAIN_PATH: Final = "/v1/host/rounds/{round_number}/train"
 HOST_COUNTS_PATH: Final = "/v1/host/counts"
-HOST_EVALUATE_PATH: Final = "/v1/host/evaluate"
-HOST_SURVEY_PATH: Final = "/v1/host/survey"
-SECURE_TRAIN_PATH: Final = "/v1/secure/rounds/{round_number}/train"
-SECURE_EVALUATE_PATH: Final = "/v1/secure/evaluate"
-SECURE_SURVEY_PATH: Final = "/v1/secure/survey"
 ROSTER_PATH: Final = "/v1/secure/roster"
 REVEAL_PATH: Final = "/v1/secure/reveal"
 PREDICT_PATH: Final = "/predict"
@@ -110,16 +109,21 @@ SERVER_URL: Final = "http://127.0.0.1:5000"
 METRICS_PORT: Final = 9090
 
 
-def check_protocol(header: str | None) -> None:
-    """Refuse a peer with another version in its ``Fedjob-Protocol``.
+def check_protocol(headers: Mapping[str, str]) -> None:
+    """Refuse a request or an answer with another protocol. One without a number, as from curl or a proxy, passes."""
+    if problem := protocol_mismatch(headers.get(PROTOCOL_HEADER), headers.get(VERSION_HEADER)):
+        raise Refusal(ErrorCode.UNSUPPORTED_PROTOCOL, problem)
 
-    An absent header counts as the current version, for users of curl.
-    """
-    if header not in (None, str(PROTOCOL_VERSION)):
-        detail = f"the peer speaks protocol {quote(header)}, this program speaks {PROTOCOL_VERSION}"
-        raise Refusal(
-            ErrorCode.UNSUPPORTED_PROTOCOL, f"{detail} (fedjob {__version__}); use images of the same version"
-        )
+
+def protocol_mismatch(protocol: str | None, version: str | None) -> str | None:
+    """Return the refusal of a peer with another protocol. It reads the same at both ends, since either may show it."""
+    if protocol is None or protocol == str(PROTOCOL_VERSION):
+        return None
+    is_known = version is not None and _VERSION.fullmatch(version)
+    theirs = f"fedjob {version}" if is_known else "fedjob 0.5 or earlier" if protocol == "1" else "another fedjob"
+    number = protocol if _VERSION.fullmatch(protocol) else quote(protocol)
+    versions = f"{theirs} (protocol {number}) cannot work with fedjob {__version__} (protocol {PROTOCOL_VERSION})"
+    return f"{versions}; upgrade the older one, or rebuild its image"
 
 
 def model_path(which: str | int) -> str:

@@ -54,6 +54,8 @@ class SiteView(Answer):
     state: SiteState
     key: Identity | None = None
     version: Name | None = None
+    mismatch: ShortText | None = None
+    """Set until an agent with the hub's protocol has connected: the refusal that the last one gets."""
     last_contact: AwareDatetime | None = None
     has_confirmed: bool = False
     """True if it accepts the newest list of keys."""

@@ -53,9 +53,9 @@ class JobScope(Message):
     init_from: Sha256Digest | None = None
     """The digest of the model that the job begins with."""
     gpus: int | None = Field(default=None, ge=1, le=1024, exclude_if=is_absent)
-    """The GPUs that the job asks of each site. An older site refuses the field, and so the job."""
+    """The GPUs that the job asks of each site."""
     image: PinnedImage | None = Field(default=None, exclude_if=is_absent)
-    """The image of the sites' training pods; absent: each site's own. An older site refuses the field."""
+    """The image of the sites' training pods; absent: each site's own."""
 
     @property
     def digest(self) -> str:

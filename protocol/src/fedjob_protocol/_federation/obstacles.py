@@ -62,7 +62,7 @@ def obstacle_of(site: Participation) -> str:
     if site.verdict in (Verdict.NOT_JOINED, Verdict.REFUSED, Verdict.REJECTED, Verdict.REMOVED):
         return wording  # it does not matter whether such a site is connected or busy
     obstacles = []
-    if site.verdict is not Verdict.APPROVED:
+    if site.verdict is not Verdict.APPROVED or (site.message and not site.is_connected):
         obstacles.append(wording)
     if not site.is_connected:
         obstacles.append("not connected")

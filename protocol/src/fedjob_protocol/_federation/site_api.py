@@ -1,4 +1,4 @@
-"""Messages between an agent and its hub. They ignore unknown fields, since each site upgrades when it likes.
+"""Messages between an agent and its hub.
 
 An agent speaks for one site: it joins once with an `Invitation`, logs in by signing a `Challenge`, and then polls for a
 `Notice` of jobs. For an approved job, it starts a member.
@@ -102,7 +102,7 @@ class AgentPoll(Answer):
     decisions: dict[Identifier, Decision] = Field(default={}, max_length=MAX_JOBS)
     """The site's decisions, by job. The hub keeps the earlier decisions on other jobs."""
     is_stopping: bool = False
-    projects: dict[Label, ProjectDecision] | None = Field(default=None, max_length=MAX_PROJECTS, exclude_if=is_absent)
+    projects: dict[Label, ProjectDecision] = Field(default={}, max_length=MAX_PROJECTS)
     """The site's decisions, by project; ``None`` from an agent that is too old for projects."""
 
 

@@ -230,10 +230,7 @@ def _reference(model: type[BaseModel]) -> dict[str, str]:
 Check: TypeAlias = Callable[[str, str, Headers], None]
 """Raises `Refusal` if a request with this method, path and headers is not allowed."""
 
-_VERSIONS: Final = (
-    (routes.PROTOCOL_HEADER.lower().encode(), str(routes.PROTOCOL_VERSION).encode()),
-    (routes.VERSION_HEADER.lower().encode(), routes.__version__.encode()),
-)
+_VERSIONS: Final = tuple((name.lower().encode(), value.encode()) for name, value in routes.VERSIONS.items())
 _VERSION_NAMES: Final = frozenset(name for name, _ in _VERSIONS)
 
 
@@ -322,7 +319,7 @@ class Application:
             headers = Headers(scope=scope)
             self._check(scope["method"], scope["path"], headers)
             if scope["path"].startswith("/v1"):
-                routes.check_protocol(headers.get(routes.PROTOCOL_HEADER))
+                routes.check_protocol(headers)
             await self.router(scope, receive, send_with_protocol)
         except Refusal as refusal:
             await problem(refusal)(scope, receive, send_with_protocol)

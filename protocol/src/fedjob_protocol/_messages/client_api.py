@@ -19,7 +19,6 @@ from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._tables.csv_columns import CsvColumns, Names
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.training import TrainingConfig
@@ -88,7 +87,7 @@ class ModelTask(Message):
 
 
 class TrainTask(ModelTask):
-    """Body of ``POST /v1/rounds/{r}/train``. Work identity: (job uid, round, base digest, config)."""
+    """The training of one client. Work identity: (job uid, round, base digest, config)."""
 
     config: TrainingConfig
     destination: Destination
@@ -100,7 +99,7 @@ class TrainTask(ModelTask):
 
 
 class InitTask(Message):
-    """Body of ``POST /v1/init``: create the initial model, or fetch an existing one, and upload it as round 0."""
+    """Create the initial model, or fetch an existing one, and upload it as round 0."""
 
     job_uid: Name
     seed: int = Field(ge=0, le=2**63 - 1)
@@ -116,22 +115,6 @@ class InitTask(Message):
     def settings(self) -> object:
         """All that the initial model depends on besides job and origin."""
         return self.seed, self.preparation
-
-
-class SurveyTask(Message):
-    """Body of ``POST /v1/survey``: summarise the table. Idempotent."""
-
-    job_uid: Name
-    question: Question = Question()
-
-
-class SurveyView(Answer):
-    """Answer of ``POST /v1/survey``: the summary, or why there is none."""
-
-    question: Question
-    summary: SiteSummary | None = None
-    reason: Line | None = None
-    message: ShortText | None = None
 
 
 class Dismissal(Message):
@@ -157,7 +140,7 @@ class TaskState(StrEnum):
 
 
 class TaskView(Answer):
-    """Answer of ``POST …/train``, ``POST /v1/init`` and ``GET /v1/rounds/{r}`` on a client."""
+    """The state of a client's task of a round."""
 
     round: RoundNumber
     state: TaskState
@@ -175,7 +158,7 @@ class TaskView(Answer):
 
 
 class EvaluateTask(ModelTask):
-    """Body of ``POST /v1/evaluate?wait=``: evaluate a committed model. Identity: (job uid, base)."""
+    """Evaluate a committed model. Identity: (job uid, base)."""
 
     batch_size: int = Field(default=32, ge=1, le=10_000_000)
     parameters: dict[str, Any] = Field(default_factory=dict)
@@ -201,7 +184,7 @@ def non_finite_metrics(problem: str | None) -> list[str]:
 
 
 class EvaluationView(Answer):
-    """Answer of ``POST /v1/evaluate``; posting the same task again reads it."""
+    """One client's evaluation of a model."""
 
     base: ModelReference
     state: EvaluationState
@@ -256,12 +239,10 @@ class ClientInfo(Answer):
     """True if `backend` is ``cpu`` only because the trainer does not say where it computes."""
     identity: Identity | None = Field(default=None, exclude_if=is_absent)
     """The client's public key, in a job with secure sums."""
-    steps: tuple[Name, ...] | None = Field(default=None, max_length=64, exclude_if=is_absent)
-    """The purposes that it takes at ``/v1/steps``. Without them, it has the routes of release 0.2.0."""
     takes_guests: bool = Field(default=False, exclude_if=is_absent)
     """True for a host that can train the clients of other hosts of its group."""
     has_pulse: bool = Field(default=False, exclude_if=is_absent)
-    """True if it sends a sign of life that a busy trainer does not hold up. Such a client also tells `needed_peers`."""
+    """True if it sends a sign of life that a busy trainer does not hold up."""
     needed_peers: NeededPeers | None = Field(default=None, exclude_if=is_absent)
     """At a site whose policy requires secure aggregation."""
     is_fetching: bool = Field(default=False, exclude_if=is_absent)

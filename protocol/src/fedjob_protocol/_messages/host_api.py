@@ -1,6 +1,6 @@
 """Messages of a host, which holds a range of clients, and works for one of them at a time.
 
-A host also answers ``/v1/info`` and ``/v1/init``, as its first client. It may add up the updates of its clients by the
+A host also answers ``/v1/info``, as its first client. It may add up the updates of its clients by the
 round's `SumRule`, and upload that partial sum in their place.
 """
 
@@ -8,27 +8,13 @@ from typing import Annotated, Final
 
 from pydantic import Field
 
-from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView, SurveyTask, SurveyView, TrainTask
-from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, LabelCounts, SumRule
-from fedjob_protocol.wire import Answer, ClientIndex, Message, Name, Url
+from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, LabelCounts
+from fedjob_protocol.wire import Answer, ClientIndex, Message, Name
 
 BUSY_WITH: Final = "it was working for client "
 """Start of a host's termination log while it calls a trainer. A process that is killed cannot write it afterwards."""
 
 Clients = Annotated[tuple[ClientIndex, ...], Field(min_length=1, max_length=MAX_PARTICIPANTS)]
-
-
-class HostTask(TrainTask):
-    """Body of ``POST /v1/host/rounds/{r}/train``: train some clients. The destination's URLs lack the index."""
-
-    seeds: dict[ClientIndex, Annotated[int, Field(ge=0, le=2**63 - 1)]] = Field(
-        min_length=1, max_length=MAX_PARTICIPANTS
-    )
-    """The clients that have not reported, each with the seed that replaces that of the config."""
-    sum_rule: SumRule | None = None
-    """Absent: the round takes single updates only."""
-    sum_url: Url
-    """Target of partial sums."""
 
 
 class CountRequest(Message):
@@ -51,27 +37,3 @@ class Counts(Answer):
     """Answer of ``POST /v1/host/counts``: the clients that are done so far."""
 
     clients: dict[ClientIndex, ClientCount]
-
-
-class HostEvaluateTask(EvaluateTask):
-    """Body of ``POST /v1/host/evaluate?wait=``: evaluate a model at some clients."""
-
-    clients: Clients
-
-
-class HostEvaluations(Answer):
-    """Answer of ``POST /v1/host/evaluate``: the clients that are done so far."""
-
-    clients: dict[ClientIndex, EvaluationView]
-
-
-class HostSurveyTask(SurveyTask):
-    """Body of ``POST /v1/host/survey?wait=``: summarise the tables of some clients."""
-
-    clients: Clients
-
-
-class Summaries(Answer):
-    """Answer of ``POST /v1/host/survey``: the clients that are done so far."""
-
-    clients: dict[ClientIndex, SurveyView]

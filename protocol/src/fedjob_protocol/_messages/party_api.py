@@ -9,33 +9,14 @@ from typing import Annotated
 from pydantic import Field
 
 from fedjob_protocol._messages.client_api import Destination
-from fedjob_protocol._messages.host_api import HostEvaluateTask, HostSurveyTask, HostTask
 from fedjob_protocol._privacy.secure_api import Bytes32, Ready, ReadyReport, Roster, SumName
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, TrainingReport
-from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText, Url
-
-
-class SecureTrainTask(HostTask):
-    """Body of ``POST /v1/secure/rounds/{r}/train``: train, and tell the aggregator when the input is ready."""
-
-    ready_url: Url
-
-
-class SecureEvaluateTask(HostEvaluateTask):
-    """Body of ``POST /v1/secure/evaluate?wait=``."""
-
-    attempt: int = Field(ge=1)
-
-
-class SecureSurveyTask(HostSurveyTask):
-    """Body of ``POST /v1/secure/survey?wait=``."""
-
-    attempt: int = Field(ge=1)
+from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText
 
 
 class ReadyWithReports(ReadyReport):
-    """Body of ``PUT /v1/rounds/{r}/ready/{party}``. An aggregator of release 0.2.0 refuses the reports."""
+    """Body of ``PUT /v1/rounds/{r}/ready/{party}``."""
 
     reports: dict[ClientIndex, TrainingReport] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """The training report of each client, for the record of the round."""

@@ -17,11 +17,6 @@ NOT_INSTALLED: Final = 3
 """Exit code of the process that reads a class's traits, if a module is missing."""
 SCRIPT_PATTERN: Final = r"^([A-Za-z0-9_][-A-Za-z0-9_.]*/)*[A-Za-z0-9_][-A-Za-z0-9_.]*\.py$"
 """The relative path of a script. No part begins with a dot or a dash, so it is never ``..`` or an option."""
-OLD_CLIENT_PATTERN: Final = (
-    r"\btrainer: String should match"
-    r"|\b(?:args|torchrunProcesses|clients|startupSeconds)(?: is not known|: Extra inputs)"
-)
-"""Matches the words with which a client from before scripts refuses the configuration of one."""
 
 
 def is_script(reference: str | None) -> bool:

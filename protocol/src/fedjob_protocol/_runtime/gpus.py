@@ -3,7 +3,7 @@
 from typing import Final
 
 GPUS_VARIABLE: Final = "FEDJOB_GPUS"
-"""Environment variable with a client's number of GPUs. Older clients would refuse a new field in their config."""
+"""Environment variable with a client's number of GPUs."""
 ALL_VISIBLE: Final = "visible"
 """The value of `GPUS_VARIABLE` for a client that owns all the GPUs that it sees."""
 SLOT_VARIABLE: Final = "FEDJOB_GPU_SLOT"

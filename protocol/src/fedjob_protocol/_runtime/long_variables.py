@@ -1,7 +1,7 @@
 """Pass a JSON document of any length to a program in its environment.
 
 Linux starts no program with a variable above 128 KiB. A longer text is compressed, and divided among numbered
-variables. The variable itself then has a *head*: an object with the number of parts, which no older program accepts.
+variables. The variable itself then has a *head*: an object with the number of parts.
 """
 
 import base64
@@ -14,8 +14,8 @@ from typing import Final
 MAX_BYTES: Final = 32_766 if sys.platform == "win32" else (128 << 10) - 1
 """Longest ``NAME=value``."""
 PART_BYTES: Final = 30_000
-_KEY: Final = "tooLongForThisImageSoRebuildItOnANewerFedjob"
-"""The only key of the head. An older program quotes it as an unknown field, and so tells its user the remedy."""
+_KEY: Final = "numberOfParts"
+"""The only key of the head."""
 _HEAD: Final = re.compile(rf'\{{"{_KEY}":(\d{{1,6}})\}}')
 
 

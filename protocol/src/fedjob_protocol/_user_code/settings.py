@@ -23,7 +23,7 @@ class ConfigWithCode(ClientConfig):
     """Configuration of a pod that gets code."""
 
     needs_code: bool = False
-    """Never run a trainer of the image. A client that cannot unpack code refuses this field."""
+    """Never run a trainer of the image."""
 
 
 def has_code(environment: Mapping[str, str]) -> bool:

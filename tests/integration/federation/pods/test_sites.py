@@ -1,4 +1,4 @@
-"""Sites with other settings: a pod for each turn, no waiver of isolation, a move to pods, and an older agent."""
+"""Sites with other settings: a pod for each turn, no waiver of isolation, and a move to pods."""
 
 import json
 
@@ -6,7 +6,6 @@ import pytest
 
 from tests.integration.federation.jobs import training
 from tests.integration.federation.pods.jobs import (
-    IMAGE,
     KINDS,
     PODS,
     PROCESSES,
@@ -16,7 +15,6 @@ from tests.integration.federation.pods.jobs import (
     outcome,
     wait_for_reason,
 )
-from tests.released.releases import Release
 
 pytestmark = pytest.mark.slow
 
@@ -125,19 +123,3 @@ def test_a_site_keeps_the_same_comparison_with_training_alone_in_pods(tmp_path):
         assert heart.clusters["north"].trainers()
         assert comparisons[0] == comparisons[1]
         assert comparisons[0]["roundsAlone"] == 3
-
-
-def test_an_agent_of_0_4_0_takes_part_unless_the_job_names_gpus_or_an_image(tmp_path, in_processes):
-    allowing = {"images": [IMAGE]}
-    pods = PODS | {"north": allowing, "south": allowing}
-    with federation(tmp_path, pods, variables={"east": {"PYTHONPATH": Release("0.4.0").python_path()}}) as heart:
-        assert "0.4.0" in heart.command("federation", "show", "heart").stdout
-        for kind in KINDS:
-            assert outcome(heart, heart.approved(job(kind, kind, group={}))) == in_processes[kind]
-        assert len(heart.clusters["north"].trainers()) == len(KINDS)
-
-        for field, value in {"gpus": 1, "image": IMAGE}.items():
-            run = heart.run(job("script", field, group={field: value}))
-            wait_for_reason(run, "east: refused", f"{field} is not known", "upgrade fedjob at the site")
-            heart.command("stop", f"runs/{field}")
-        heart.assert_nothing_is_left()

@@ -9,12 +9,13 @@ from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
 from fedjob_aggregator._aggregation.accumulator import KernelChoice
-from fedjob_aggregator._aggregation.elements import VerifiedUpload, flat_begins, pieces
-from fedjob_aggregator._aggregation.next_model import UnusableModelError, narrowed
+from fedjob_aggregator._aggregation.elements import VerifiedUpload, pieces
 from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, INFINITY_BITS, Accumulator, NumpyKernels
 from fedjob_protocol._numerics.fixed_point import LARGEST, SUM_LIMIT, fitting, quantized
 from fedjob_protocol._numerics.tensors import TensorSchema, decode, read_header
+from fedjob_protocol._steps.lazy_arrays import flat_begins, narrowed
+from fedjob_protocol.algorithms import AlgorithmError
 from tests.support import exact_mean
 
 KERNELS = NumpyKernels()
@@ -148,7 +149,7 @@ def test_no_accepted_update_makes_a_finite_base_infinite(dtype):
 def test_a_non_finite_mean_is_rejected_by_name():
     base = np.array([np.inf], np.float32)
     accumulator = folded([(np.ones(1, np.float32), 1)], 0, base, blocks=(1,))
-    with pytest.raises(UnusableModelError, match="'t' is not finite in F32"):
+    with pytest.raises(AlgorithmError, match="'t' is not finite in F32"):
         next_values(accumulator, 0, base, total_weight=1, scale_bits=0)
 
 

@@ -3,7 +3,6 @@
 from contextlib import suppress
 from importlib.metadata import EntryPoint
 from pathlib import Path
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -11,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.extra import numpy as hnp
 
-from fedjob_aggregator._aggregation.spooling import Spooling
+from fedjob_aggregator._aggregation.spooling import Spool
 from fedjob_aggregator._aggregation.strategy_loader import load
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.tensors import TensorSchema, decode, encode
@@ -189,7 +188,7 @@ async def test_little_memory_gives_the_same_model(name, tmp_path, monkeypatch):
 
 
 def test_the_working_set_is_bounded_for_any_number_of_updates(tmp_path):
-    updates = Spooling(SimpleNamespace(staging_folder=tmp_path), TensorSchema.of_arrays(MODEL), None)
+    updates = Spool(tmp_path, TensorSchema.of_arrays(MODEL))
     for updates.clients in (range(1), range(10), range(1000), range(10_000)):
         assert 0 < updates.block_elements * len(updates.clients) <= 1 << 21
     updates.stop()

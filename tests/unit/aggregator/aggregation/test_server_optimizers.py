@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 import safetensors.numpy
 
-from fedjob_aggregator._aggregation.elements import BLOCK_ELEMENTS
 from fedjob_aggregator._storage.checkpoints import CheckpointStore, FolderError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensors import decode
+from fedjob_protocol._steps.lazy_arrays import BLOCK_ELEMENTS
 from fedjob_protocol.aggregator_api import BASE_KEY, PARENT_KEY
 from tests.unit.aggregator.harness import running
 

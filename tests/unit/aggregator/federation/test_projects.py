@@ -108,15 +108,6 @@ async def test_only_a_change_is_an_amendment_and_needs_approval_again(hub, sites
         await late.call("GET", "/v1/site/projects/risk")
 
 
-async def test_an_older_agent_is_named_until_it_is_upgraded(hub, sites, ada):
-    await sites[1].poll(projects=None)
-    await hub.restart()
-    assert "south has to upgrade" in (await hub.view()).projects[0].sites[1].message
-    assert "south has to upgrade" in (await ada.ask()).failure.message
-    await sites[1].poll()
-    assert (await ada.ask()).state == "Waiting"
-
-
 async def test_a_request_survives_a_restart_at_each_step_and_its_report_outlives_the_job(hub, sites, ada):
     submission = await ada.submission()
     request = await ada.submit(submission)
@@ -319,6 +310,7 @@ async def test_a_bar_that_an_earlier_release_has_stored_hides_all_results(hub, s
     store = hub.server.state.store
     store.save_project(replace(store.projects["risk"], bars={}))
     store.save_request(replace(store.requests[request.id], barred_at_end=None))
+    hub.server.state.folder.write(replace(hub.server.state.folder.read("heart"), format=1))
     await hub.restart()
     assert await readable(ada) == ([1], [])
     with refused("has no file"):

@@ -155,7 +155,7 @@ async def test_each_port_has_only_its_own_routes_and_limits(hub):
         with refused("bad-token"):
             await call("GET", public + path, headers=token)
     assert await call("GET", public + "/health") == await call("GET", hub.access.url + "/ready")
-    with refused("upgrade .* `fedjob-client join`"):
+    with refused("run `fedjob-client join`"):
         await call("POST", public + "/clients", b"{}")
     with refused("too-large"):
         await call("POST", public + "/v1/site/join", bytes(5000))

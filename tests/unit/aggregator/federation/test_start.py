@@ -83,7 +83,7 @@ async def test_damaged_newer_and_foreign_folders_are_refused_unchanged(hub):
     await hub.call("PUT", "/v1/jobs/one/files/report.html", b"<p>")
     await hub.stop()
     for pattern, old, new, message in (
-        ("hub.json", b'"format":1', b'"format":2', "has format 2.*upgrade fedjob"),
+        ("hub.json", b'"format":2', b'"format":3', "has format 3.*upgrade fedjob"),
         ("hub.json", b"north", b"south", "damaged.*restore the folder"),
         ("hub.json", b"}", b"", "damaged.*restore the folder"),
         ("north.json", b"Ask", b"Policy", "damaged.*restart the site's agent"),

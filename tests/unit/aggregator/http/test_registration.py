@@ -137,7 +137,7 @@ def largest_roster():
     return RosterTask.model_validate_json(json.dumps(task)).model_dump_json(by_alias=True)
 
 
-async def test_the_largest_roster_reaches_a_member_and_an_old_one_is_told_to_upgrade(api):
+async def test_the_largest_roster_reaches_a_member(api):
     await register(api)
     roster = largest_roster()
     asking = asyncio.create_task(api.call("POST", "/v1/members/0/v1/secure/roster?wait=5", data=roster.encode()))
@@ -147,9 +147,7 @@ async def test_the_largest_roster_reaches_a_member_and_an_old_one_is_told_to_upg
         )
     assert [request.body for request in PollAnswer.model_validate_json(raw).requests] == [roster]
     assert len(raw) < MAX_POLL_BYTES
-    assert (await poll(api))[1]["requests"] == []
-    status, answer, _ = await asking
-    assert (status, "upgrade fedjob-client" in answer["detail"]) == (413, True)
+    asking.cancel()
 
 
 @pytest.mark.parametrize(("options", "expected"), [({}, 1500), ({"max_clients": 20}, 20)])

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator._aggregation.elements import VerifiedUpload, flat_begins, pieces
+from fedjob_aggregator._aggregation.elements import VerifiedUpload, pieces
 from fedjob_aggregator._storage.disk import read_blocks
 from fedjob_aggregator._storage.staging import DISK_BLOCK_BYTES, MEMORY_BLOCK_BYTES, StagingArea
 from fedjob_aggregator._uploads.reception import (
@@ -29,6 +29,7 @@ from fedjob_aggregator._uploads.reception import (
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.clipping import sum_of_squares
 from fedjob_protocol._numerics.tensors import encode, read_header
+from fedjob_protocol._steps.lazy_arrays import flat_begins
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.aggregator.harness import full
 

@@ -20,7 +20,6 @@ ERRORS = [value for name, value in vars(_errors).items() if name.endswith("Error
 def test_the_list_has_every_export_and_all_modules_are_private():
     imports = (node for node in ast.walk(ast.parse(inspect.getsource(fedjob))) if isinstance(node, ast.ImportFrom))
     typed = {each.name: node.module for node in imports for each in node.names if "._" in node.module}
-    del typed["old_names"]  # the hook for released paths, which is no export
     assert {name: getattr(fedjob, name).__module__ for name in dir(fedjob)} == typed
     assert [module.name for module in pkgutil.iter_modules(fedjob.__path__) if module.name[0] != "_"] == []
 

@@ -1,10 +1,8 @@
 """Logins over time, their messages, and the context in answers. tests/api compares the rules with kubectl."""
 
 import asyncio
-import importlib
 import json
 import pickle
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
@@ -272,11 +270,3 @@ def test_commands_in_hints_repeat_a_named_context(scene):
     scene.use(scene.config("clinic"), scene.config())
     scene.answers["job"] = JOB | {"status": JOB["status"] | {"phase": "Suspended", "observedGeneration": 1}}
     assert "fedjob resume job --context lab" in CliRunner().invoke(cli, ["describe", "job", "--context", "lab"]).stdout
-
-
-def test_doctor_logs_in_also_after_an_import_of_the_old_module(scene, monkeypatch):
-    monkeypatch.setattr(fedjob, "doctor", fedjob.doctor)  # restored for other tests
-    monkeypatch.delitem(sys.modules, "fedjob.doctor", raising=False)
-    assert callable(importlib.import_module("fedjob.doctor").examine)
-    with pytest.raises(fedjob.ClusterError, match="has no context gone"):
-        fedjob.doctor(kubeconfig=scene.config(), context="gone")

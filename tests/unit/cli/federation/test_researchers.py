@@ -153,17 +153,17 @@ async def test_a_researcher_follows_a_rotation_and_is_locked_out_by_removal(hub,
         await asyncio.to_thread(project.sites)
 
 
-async def test_a_project_shows_its_columns_and_the_site_that_has_to_upgrade(hub, sites):
+async def test_a_project_shows_its_columns_and_the_site_that_refuses(hub, sites):
     await sites[0].answer(missing={"age": 10})
-    await sites[1].poll(projects=None)
+    await sites[1].answer(verdict="Refused", message="south has no such data")
     project = await opened()
     age = (await asyncio.to_thread(project.columns))[1]
     assert (age["column"], age["complete"], age["missing_north"], age["missing_east"]) == ("age", True, 10, None)
     assert "&lt;b&gt;Risk" in await asyncio.to_thread(project._repr_html_)
-    assert "south has to upgrade" in await coordinator("show heart")
-    assert "south has to upgrade" in page_of(await hub.view(), Catalogue(federation="heart"))
+    assert "south has no such data" in await coordinator("show heart")
+    assert "south has no such data" in page_of(await hub.view(), Catalogue(federation="heart"))
     assert "risk is unchanged" in await coordinator("propose heart project.yaml")
-    with pytest.raises(fedjob.JobFailedError, match="south has to upgrade"):
+    with pytest.raises(fedjob.JobFailedError, match="south has no such data"):
         await asyncio.to_thread(project.fit, "ill ~ age")
     with pytest.raises(fedjob.UsageError, match="only the coordinator"):
         fedjob.Federation("heart").catalogue()

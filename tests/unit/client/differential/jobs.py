@@ -5,10 +5,10 @@ from typing import Any
 
 import numpy as np
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SiteFile, SitePolicy
 from fedjob_client._program.service import load_job
-from fedjob_client._tasks.trainer_thread import Loaded
 from fedjob_client._tasks.training import admit, train_for
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel

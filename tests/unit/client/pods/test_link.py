@@ -9,9 +9,10 @@ import pytest
 from fedjob_client._pods import link as links
 from fedjob_client._pods.conversation import Call, Conversation
 from fedjob_client._pods.link import FrameError, LinkError, LinkKeys
-from fedjob_client._pods.messages import LINK_VERSION, Cancel, Hello, StateFile, parse_reply
+from fedjob_client._pods.messages import Cancel, Hello, StateFile, parse_reply
 from fedjob_client._pods.state import StoredState, WorkingState, write_file
 from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION
 
 
 def dialled(host, keys):
@@ -60,11 +61,11 @@ def test_a_payload_beyond_its_limit_is_not_read(ends):
         member.payload(100)
 
 
-@pytest.mark.parametrize(("offset", "word"), [(-1, "older"), (1, "newer")])
-def test_an_image_with_another_version_of_the_link_is_refused(ends, tmp_path, offset, word):
+@pytest.mark.parametrize("offset", [-1, 1])
+def test_an_image_with_another_protocol_is_refused(ends, tmp_path, offset):
     member, pod = ends
-    pod.send(Hello(version=LINK_VERSION + offset, release="9"))
-    with pytest.raises(RefusedError, match=f"image: it has an? {word} fedjob"):
+    pod.send(Hello(version=PROTOCOL_VERSION + offset, release="9"))
+    with pytest.raises(RefusedError, match=r"image: fedjob 9 \(protocol [13]\) cannot work with fedjob"):
         Conversation(member, StoredState(tmp_path), lambda: None).load(None, b"", Call())
 
 

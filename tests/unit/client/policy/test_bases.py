@@ -2,10 +2,11 @@
 
 import pytest
 
-from fedjob_client._policy.admission import MAX_MADE_BYTES, permitted
+from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client._program.auditor import asked_subject
 from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
 from tests.unit.client.policy.example_member import BASE, COMMIT, DIGEST, ExampleMember, tuning
 
 OTHER = "d" * 40
@@ -77,7 +78,7 @@ def test_a_wrong_list_is_an_error_of_the_policy(tmp_path, bases, problem):
 
 
 def test_only_the_policy_limits_the_size_of_a_listed_base(tmp_path):
-    assert permitted(ExampleMember(tmp_path).site, tuning()).max_model_bytes == 1 << 30 > MAX_MADE_BYTES
+    assert permitted(ExampleMember(tmp_path).site, tuning()).max_model_bytes == 1 << 30 > MAX_GENERATED_BYTES
     assert permitted(ExampleMember(tmp_path, limits={"maxModelBytes": "1M"}).site, tuning()).max_model_bytes == 10**6
 
 

@@ -8,12 +8,10 @@ import pytest
 from fedjob_client._baseline.figures import Evaluated, confusions
 from fedjob_client._baseline.outcomes import Outcomes
 from fedjob_client._checks.rehearsal import rehearse
-from fedjob_client._compat.tables import check_disclosure
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._models.ranking import class_metrics, class_sums
 from fedjob_client._tables.rows import JoiningSite
 from fedjob_client._tables.strict.leverage import EXACT, concealment
-from fedjob_client.errors import ColumnError, RefusedError
+from fedjob_client.errors import ColumnError
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._formula.tree import column
@@ -153,12 +151,6 @@ def test_a_confusion_matrix_hides_the_errors_of_few_patients():
     model = Evaluated({"accuracy": is_right.mean()}, outcomes)
     assert confusions(model, model, 5).alone[0] == (50, 10)
     assert confusions(model, model, 5, owners).alone[0] == (50, None)
-
-
-def test_the_released_check_without_patients_counts_rows():
-    check_disclosure(60, 2, [("diet", (AT < 5) * 1)], Disclosure())
-    with pytest.raises(RefusedError, match="fewer than 5 rows have some value of diet"):
-        check_disclosure(60, 2, [("diet", (AT < 4) * 1)], Disclosure())
 
 
 def test_a_leaf_needs_the_rows_of_enough_patients():

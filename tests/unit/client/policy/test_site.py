@@ -7,11 +7,12 @@ from contextlib import suppress
 import pytest
 
 from fedjob_client._command import main
-from fedjob_client._policy.admission import MAX_MADE_BYTES, check_epochs, permitted
+from fedjob_client._policy.admission import check_epochs, permitted
 from fedjob_client._policy.audit import AuditLog, Entry
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client._policy.policy_file import read_site
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
+from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
 from fedjob_protocol.config import ClientConfig
 from tests.support.builders import at
 
@@ -143,7 +144,7 @@ def test_none_of_10_000_generated_jobs_bypasses_the_policy(policy, tmp_path):
         assert not any("path" in name.lower() for name in job.data.parameters)
         assert job.trainer == "radiology.client:Net" or (job.trainer, job.model.name) == (None, "mlp")
         assert (job.trainer_path, job.model_file) == (None, None)
-        assert job.max_model_bytes <= min(MAX_MADE_BYTES, 64 << 20)
+        assert job.max_model_bytes <= min(MAX_GENERATED_BYTES, 64 << 20)
 
 
 def test_a_site_can_check_a_job_before_it_joins(policy, tmp_path, capsys):

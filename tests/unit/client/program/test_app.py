@@ -5,11 +5,12 @@ import threading
 import numpy as np
 import pytest
 
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.softmax import SoftmaxRegression
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.machine import Task
-from fedjob_client._tasks.trainer_thread import Loaded, Worker
+from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._tasks.transfer.aggregator import training_header
 from fedjob_client._training.encoding import evenly_spaced
 from fedjob_client._training.model_files import LoadedModel, read_model_file
@@ -96,9 +97,9 @@ async def test_without_a_job_there_are_no_tasks():
 
 
 async def test_an_evaluator_does_not_train():
-    task = {"jobUid": "job-1", "seed": 1, "destination": a_destination()}
+    task = {"jobUid": "job-1", "round": 0, "clients": [0], "seed": 1, "destination": a_destination()}
     async with serving(Settings(), a_job(role=Role.EVALUATOR)) as call:
-        answer = await call("POST", "/v1/init", json.dumps(task), content_type="application/json")
+        answer = await call("POST", "/v1/steps", json.dumps(task), content_type="application/json")
         assert (answer.status, answer.json["code"]) == (403, "forbidden")
         assert (await call("GET", "/v1/info")).json["examples"] is None
 

@@ -46,7 +46,7 @@ async def test_a_party_refuses_a_task_with_other_values_than_its_group_has(tmp_p
     async with serving(tmp_path, allow=ALLOWED) as server:
         await server.join(groupTraining=groups())
         await server.open()
-        answer = await server.members[2].call("POST", "/v1/secure/rounds/1/train", server.task(2) | {"config": config})
+        answer = await server.members[2].call("POST", "/v1/steps", server.task(2) | {"config": config})
     assert "client 2 has 4 epochs in batches of 32, but its task has" in answer["detail"]
 
 

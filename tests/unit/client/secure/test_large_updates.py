@@ -308,10 +308,8 @@ async def test_the_file_of_an_unfinished_upload_goes_with_its_round(tmp_path, te
         await server.mask((await server.train())["roster"], 0)
         await async_wait_until(lambda: len(tries) > 1, "the upload is repeated")
         assert [file.closed for file in temporary_files] == [False]
-        later = server.task(0) | {"seeds": {0: training_seed(seed=0, round_number=2, index=0)}}
-        assert "code" not in (answer := await server.members[0].call("POST", "/v1/secure/rounds/2/train", later)), (
-            answer
-        )
+        later = server.task(0) | {"round": 2, "seeds": {0: training_seed(seed=0, round_number=2, index=0)}}
+        assert "code" not in (answer := await server.members[0].call("POST", "/v1/steps", later)), answer
         await all_closed(temporary_files)
 
 

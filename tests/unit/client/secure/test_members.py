@@ -101,7 +101,7 @@ async def test_a_peer_with_another_task_hides_nobody(tmp_path, change):
             "rate": {"config": {"learningRate": 1e-30}},
             "scale": {"sumRule": rule | {"scaleBits": 0}},
             "clipping": {"sumRule": rule | {"clipNorm": 1e-30}},
-            "base": {"base": first, "modelUrl": f"{server.api.url}/v1/models/0"},
+            "base": {"origin": first | {"modelUrl": f"{server.api.url}/v1/models/0"}},
         }
         roster = (await server.train({2: changes[change]}))["roster"]
         assert "party 2 has another job, model, attempt or other settings" in (await server.mask(roster, 0))["message"]
@@ -141,7 +141,7 @@ async def test_an_update_that_was_stored_for_other_data_is_not_used(tmp_path):
 async def test_the_server_cannot_choose_the_seed_of_one_site(tmp_path):
     async with serving(tmp_path / "first", allow=[]) as server:
         expected = (await server.commit(1))["digest"]
-        answer = await server.members[0].call("POST", "/v1/secure/rounds/2/train", server.task(0) | {"seeds": {0: 1}})
+        answer = await server.members[0].call("POST", "/v1/steps", server.task(0) | {"round": 2, "seeds": {0: 1}})
         assert "the seeds that follow from the job's" in answer["detail"]
     async with serving(tmp_path / "second", allow=[]) as server:
         server.members.reverse()
@@ -162,7 +162,7 @@ async def test_peers_must_have_trained_with_the_same_order_of_columns(tmp_path):
             await server.open(attempt=attempt)
             await server.seeds((await server.train(ordered))["roster"])
             task = server.task(2) | ordered[2]
-            trainings.append((await server.members[2].call("POST", "/v1/secure/rounds/1/train", task))["trainings"])
+            trainings.append((await server.members[2].call("POST", "/v1/steps", task))["trainings"])
         assert trainings == [1, 0]
 
 
@@ -187,9 +187,9 @@ async def test_a_new_operator_finishes_the_attempt_of_the_last(tmp_path):
 async def test_the_server_cannot_count_one_site_many_times(tmp_path):
     async with serving(tmp_path, allow=[]) as server:
         await server.open()
-        member, task = server.members[0], {key: server.task(0)[key] for key in ("jobUid", "base", "modelUrl")}
+        member, task = server.members[0], {key: server.task(0)[key] for key in ("jobUid", "origin", "maskedAttempt")}
         assert "a member is one client" in (await member.join(0, hosts=1000))["detail"]
-        answer = await member.call("POST", "/v1/secure/evaluate?wait=30", task | {"attempt": 1, "clients": [0, 0]})
+        answer = await member.call("POST", "/v1/steps", task | {"purpose": "Evaluation", "round": 0, "clients": [0, 0]})
         assert "listed twice" in answer["detail"]
 
 
@@ -215,14 +215,15 @@ async def test_a_party_takes_no_plain_task(tmp_path):
         await server.open()
         await server.train()
         member, task = server.members[0], server.task(0)
-        plain = {
-            "/v1/rounds/1/train": ("jobUid", "base", "modelUrl", "config", "destination"),
-            "/v1/evaluate": ("jobUid", "base", "modelUrl"),
-            "/v1/survey": ("jobUid",),
-            "/v1/init": ("jobUid", "destination", "seed"),
-        }
-        for path, keys in plain.items():
-            assert (await member.call("POST", path, {key: task.get(key, 0) for key in keys}))["code"] == "forbidden"
+        plain = [
+            {key: task[key] for key in ("round", "origin", "config", "seeds", "destination")},
+            {"purpose": "Evaluation", "origin": task["origin"]},
+            {"purpose": "Survey"},
+            {"destination": task["destination"]},
+        ]
+        for fields in plain:
+            answer = await member.call("POST", "/v1/steps", {"jobUid": JOB, "round": 0, "clients": [0]} | fields)
+            assert answer["code"] == "forbidden"
         assert "the job has no secure aggregation" in (await member.join(0, privacy=None))["detail"]
 
 
@@ -230,8 +231,8 @@ async def test_a_job_with_noise_has_no_exact_survey(tmp_path):
     noise = {"differential": {"unit": "Client", "noiseMultiplier": 1, "maxEpsilon": 9}}
     async with serving(tmp_path) as server:
         await server.join(privacy=SECURE | noise)
-        task = {"jobUid": JOB, "clients": [0], "attempt": 1}
-        assert (await server.members[0].call("POST", "/v1/secure/survey?wait=30", task))["code"] == "forbidden"
+        task = {"jobUid": JOB, "purpose": "Survey", "round": 0, "clients": [0], "maskedAttempt": 1}
+        assert (await server.members[0].call("POST", "/v1/steps?wait=30", task))["code"] == "forbidden"
 
 
 @pytest.mark.costly
@@ -249,7 +250,7 @@ def test_the_largest_value_fits_and_the_next_does_not(sign):
     most = np.float32(fitting(1 << 16, 4, 30))
 
     def input_of(value):
-        total = UpdateSum("", rule, None, is_newton=False)
+        total = UpdateSum("", rule, None)
         delta = {"small": np.ones(2, np.float32), "wide": np.array([0, sign * value], np.float32)}
         total.add(0, encode_update(delta, 1 << 16, TrainingReport()))
         return total.input()

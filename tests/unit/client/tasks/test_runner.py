@@ -216,11 +216,9 @@ async def test_another_attempt_may_have_other_clients(process):
 
 
 @pytest.mark.parametrize("process", ["masked host"], indirect=True)
-async def test_a_party_sends_its_reports_unless_the_aggregator_refuses_the_field(process):
+async def test_a_party_sends_its_reports(process):
     await process.run()
     assert sorted(process.ready.reports) == process.clients
-    process.errors.append(TransferError("reports: not permitted", retryable=False, code="bad-request"))
-    assert ((await process.run(attempt=2)).state, hasattr(process.ready, "reports")) == ("Reported", False)
 
 
 @pytest.mark.parametrize("process", ["single"], indirect=True)

@@ -16,7 +16,6 @@ from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pods import through_api_server
 from fedjob_operator._core.state.actions import (
     AskClients,
-    ClientApi,
     ConfigureClient,
     Dismiss,
     FetchInfo,
@@ -39,9 +38,7 @@ from fedjob_protocol._messages.client_api import (
     EvaluateTask,
     EvaluationState,
     EvaluationView,
-    InitTask,
     TaskState,
-    TaskView,
     TrainingConfig,
     TrainTask,
 )
@@ -69,19 +66,16 @@ SPEC = RoundSpec(
     deadline_seconds=60,
 )
 TRAIN = TrainTask(job_uid=UID, base=BASE, config=TrainingConfig(seed=1), model_url="http://a/m", destination=GOAL)
-INIT = InitTask(job_uid=UID, seed=1, destination=GOAL)
 REPORT = FailureReport(job_uid=UID, term=1, attempt=1, boot_id="b", reason=Reason.CLIENT_LOST, message="gone")
 RESULT = EvaluationReport(job_uid=UID, term=1, digest=chain_digest(3), metrics={"accuracy": 0.5})
 QUESTION = EvaluateTask(job_uid=UID, base=BASE, model_url="http://a/m")
-ACCEPTED = TaskView(round=3, state=TaskState.FETCHING, term=1, attempt=2)
+ACCEPTED = StepView(round=3, state=TaskState.FETCHING, term=1, attempt=2)
 EVALUATED = EvaluationView(base=BASE, state=EvaluationState.DONE, metrics={"accuracy": 0.5})
 MEASURE = StepTask(job_uid=UID, purpose="Evaluation", round=BASE.round, clients=(0,), origin=QUESTION.origin)
 MEASURED = StepView(purpose="Evaluation", round=BASE.round, state="Reported", answers={0: {"value": EVALUATED}})
 STEP = StepTask(
     job_uid=UID, round=3, clients=(0,), origin=TRAIN.origin, config=TRAIN.config, seeds={0: 1}, destination=GOAL
 )
-FIRST_STEP = StepTask(job_uid=UID, round=0, clients=(0,), seed=1, destination=GOAL)
-OLD = ClientApi.RELEASED_CLIENT
 INFO = info(0)
 
 
@@ -171,9 +165,7 @@ CALLS = [
         RESULT,
         VIEW,
     ),
-    (lambda url: StartTask(pod=client(url), round=3, task=STEP, api=OLD), "POST /v1/rounds/3/train", TRAIN, ACCEPTED),
-    (lambda url: StartTask(pod=client(url), round=0, task=FIRST_STEP, api=OLD), "POST /v1/init", INIT, ACCEPTED),
-    (lambda url: StartTask(pod=client(url), round=3, task=STEP), "POST /v1/steps", STEP, StepView(**dict(ACCEPTED))),
+    (lambda url: StartTask(pod=client(url), round=3, task=STEP), "POST /v1/steps", STEP, ACCEPTED),
     (
         lambda url: AskClients(pod=callee(PodRole.EVALUATOR, url), task=MEASURE),
         "POST /v1/steps?wait=25",
@@ -187,8 +179,6 @@ HOLDERS = {
     "GET /v1/info": "client/0",
     "PUT /v1/job": "client/0",
     "POST /v1/dismissal": "client/0",
-    "POST /v1/rounds/3/train": "client/0",
-    "POST /v1/init": "client/0",
     "POST /v1/steps": "client/0",
     "POST /v1/steps?wait=25": "evaluator/0",
 }
@@ -311,7 +301,7 @@ async def test_redirects_are_not_followed():
     ("action", "answer"),
     [
         (lambda pod: ConfigureClient(pod=pod, config=CONFIG), INFO),
-        (lambda pod: StartTask(pod=pod, round=3, task=TRAIN), ACCEPTED),
+        (lambda pod: StartTask(pod=pod, round=3, task=STEP), ACCEPTED),
         (lambda pod: Dismiss(pod=pod, notice=NOTICE), INFO),
     ],
 )
@@ -333,16 +323,12 @@ async def test_a_long_answer_of_a_client_is_not_read():
 # Programs of another version
 
 
-async def test_a_program_that_answers_in_another_version_is_refused_too():
-    error = await failure_of(document(STATE, "Fedjob-Protocol: 6"))  # it may mean something else
+@pytest.mark.parametrize("status", ["200 OK", "426 Upgrade Required"])
+async def test_a_program_with_another_protocol_is_refused_with_both_versions(status):
+    body = STATE.model_dump_json(by_alias=True).encode()  # it may mean something else
+    error = await failure_of(answering(status, body, "Fedjob-Protocol: 1", "Fedjob-Version: 0.4.0"))
     assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL
-    assert "the peer speaks protocol '6'" in str(error)
-
-
-async def test_an_answer_of_another_release_that_cannot_be_read_names_both_releases():
-    error = await failure_of(answering("200 OK", b"{}", "Fedjob-Protocol: 1", "Fedjob-Version: 7.1.0"))
-    assert error.code == ErrorCode.UNSUPPORTED_PROTOCOL
-    assert f"the peer is fedjob 7.1.0, this program is {__version__};" in str(error)
+    assert f"fedjob 0.4.0 (protocol 1) cannot work with fedjob {__version__} (protocol 2); upgrade" in str(error)
 
 
 # Through the API server
@@ -363,13 +349,6 @@ async def test_proxied_calls_carry_their_credential():
         assert line.startswith("GET /api/v1/namespaces/lab/pods/mnist-client-3-0:")
         assert line.endswith("/proxy/v1/state HTTP/1.1")
         assert headers["fedjob-token"] == credential("secret", "aggregator/0")
-
-
-async def test_an_older_evaluator_is_asked_at_its_own_route():
-    async with connected(document(EVALUATED)) as (peer, programs):
-        assert await programs.perform(AskClients(pod=client(peer.url), task=MEASURE, api=OLD)) == MEASURED
-    [(request, _, sent)] = peer.requests
-    assert (request, EvaluateTask.model_validate_json(sent)) == ("POST /v1/evaluate?wait=25 HTTP/1.1", QUESTION)
 
 
 async def test_a_record_that_is_too_large_for_a_page_is_read_from_the_view_of_its_round():

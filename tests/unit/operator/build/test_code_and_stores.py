@@ -36,14 +36,14 @@ def test_only_the_listed_groups_get_code_and_the_pytorch_image():
     assert found == [("torch", True), ("torch", True), ("mine", True), ("plain", False)]
 
 
-def test_a_client_that_knows_no_code_refuses_to_start():
+def test_an_image_that_cannot_read_its_settings_has_to_be_rebuilt():
     document = pod(a_job(clientGroups=[GROUP], code=CODE))
     with pytest.raises(SettingsError) as refusal:
-        read_config({"FEDJOB_CONFIG": environment(document)["FEDJOB_CONFIG"]})
+        read_config({"FEDJOB_CONFIG": json.dumps(json.loads(environment(document)["FEDJOB_CONFIG"]) | {"newer": 1})})
     end = {"exitCode": 2, "message": json.dumps({"reason": refusal.value.reason, "message": str(refusal.value)})}
     document["metadata"]["uid"] = "pod"
     document["status"] = {"containerStatuses": [{"name": "client", "state": {"terminated": end}}]}
-    assert "cannot unpack submitted code" in view(document).exit.message
+    assert "rebuild it on that version" in view(document).exit.message
 
 
 def test_all_pods_but_the_aggregator_get_the_stores_secret():

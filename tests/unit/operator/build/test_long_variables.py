@@ -6,7 +6,6 @@ import shutil
 import subprocess
 
 import pytest
-from pydantic import ValidationError
 
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import read_config
@@ -14,7 +13,6 @@ from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_protocol._messages.registration import ExternalGroups
 from fedjob_protocol._runtime.long_variables import MAX_BYTES, as_variables, long_variable
-from fedjob_protocol.config import ClientConfig
 from tests.support.expansion import expand
 from tests.unit.operator.build.test_pods import AGGREGATOR, CLIENT, EVALUATOR, SETTINGS, a_job, environment
 from tests.unit.operator.build.test_serving import SERVING
@@ -53,12 +51,6 @@ def test_a_text_stays_as_it_is_while_a_program_can_start_with_it(extra):
     text = "ü" + "a" * (MAX_BYTES - len("NAME=ü".encode()) + extra)
     start_with(variables := as_variables("NAME", text))
     assert (variables == {"NAME": text}, long_variable(variables, "NAME")) == (not extra, text)
-
-
-@pytest.mark.parametrize("message", [ClientConfig, ExternalGroups])
-def test_a_program_that_does_not_know_the_parts_refuses_them(message):
-    with pytest.raises(ValidationError, match="RebuildItOnANewerFedjob"):
-        message.model_validate_json(as_variables("NAME", json.dumps(MODEL))["NAME"])
 
 
 @pytest.mark.parametrize("part", [None, "AAAA"])

@@ -8,10 +8,9 @@ import pytest
 from fedjob_operator._adapters.kube.pod_view import view
 from fedjob_operator._build.access import CLIENTS_PER_SECRET, READER_SECRET, pod_secret, token_secret
 from fedjob_operator._build.pods import build_pod, server_deployment
-from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import TLS_AUTHORITY_VARIABLE, TLS_POD_VARIABLE
-from tests.unit.operator.adapters.kube.pod_documents import ready, terminated
+from tests.unit.operator.adapters.kube.pod_documents import ready
 from tests.unit.operator.build.test_pods import ALL, CLIENT, SETTINGS, a_job, container_of
 from tests.unit.operator.build.test_serving import SERVING
 
@@ -75,12 +74,6 @@ def test_a_template_cannot_make_the_operator_call_a_pod_without_tls():
     document = ready(ip="fd00::7")
     document["metadata"]["labels"] |= built["metadata"]["labels"]
     assert view(document).url == "https://client-1@[fd00::7]:8000"
-
-
-def test_an_image_that_does_not_know_tls_is_named_as_the_cause():
-    found = view(terminated(2, message='fedjob-client: Unknown option: "--require-tls". See --help.\n')).exit
-    assert found.reason is Reason.PROTOCOL_MISMATCH
-    assert "too old for privacy.tls" in found.message
 
 
 @pytest.mark.parametrize(("key_id", "is_same"), [("0a1b2c3d", True), ("0a1b2c3d-p256", False)])

@@ -1,6 +1,5 @@
 """The curves and settings in the report of a training."""
 
-import pickle
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -85,12 +84,6 @@ def test_sites_do_not_read_the_arguments_of_another_group():
     outside = script("--shared", name="sites", replicas=None, external={"minClients": 1})
     settings = report(a_job().having(clientGroups=[script("/our/files"), outside])).settings
     assert (settings["args of north"], settings["args of sites"]) == ("(withheld)", "--shared")
-
-
-def test_a_report_that_was_pickled_without_the_newer_fields_is_formatted():
-    document = report(a_job())
-    del vars(document)["settings"], vars(document)["training_history"]
-    assert "Accuracy by round" in as_html(pickle.loads(pickle.dumps(document)))
 
 
 def test_a_fine_tuned_model_has_one_table_of_settings_without_the_folder_of_its_base():

@@ -3,12 +3,12 @@
 import pytest
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._codes.routes import PROTOCOL_VERSION, check_protocol
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION, VERSIONS, check_protocol
 
 
 def test_the_current_version_and_none_are_accepted():
-    check_protocol(str(PROTOCOL_VERSION))
-    check_protocol(None)
+    check_protocol(VERSIONS)
+    check_protocol({})
 
 
 @pytest.mark.parametrize(
@@ -17,6 +17,6 @@ def test_the_current_version_and_none_are_accepted():
 )
 def test_other_versions_are_rejected_and_quoted(header):
     with pytest.raises(Refusal) as refused:
-        check_protocol(header)
+        check_protocol({"Fedjob-Protocol": header, "Fedjob-Version": header})
     assert refused.value.code is ErrorCode.UNSUPPORTED_PROTOCOL
-    assert "use images of the same version" in refused.value.detail
+    assert "upgrade the older one" in refused.value.detail

@@ -30,7 +30,7 @@ from fedjob_protocol._federation.jobs import FileInfo
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, _checked, with_checksum
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 HUB_FILE: Final = "hub.json"
 LOG_FILE: Final = "changes.jsonl"
 OFFERS_FOLDER: Final = "offers"

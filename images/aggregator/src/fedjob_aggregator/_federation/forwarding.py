@@ -173,5 +173,5 @@ def _target(scope: Scope) -> tuple[str, str]:
 def _pass_of(request: Request) -> str:
     if member_pass := request.headers.get(SITE_HEADER):
         return member_pass
-    remedy = "upgrade fedjob-client, ask the coordinator for an invitation, and run `fedjob-client join`"
+    remedy = "ask the coordinator for an invitation, and run `fedjob-client join`"
     raise Refusal(ErrorCode.BAD_TOKEN, f"this is the hub of a federation, and {SITE_HEADER} is missing: {remedy}")

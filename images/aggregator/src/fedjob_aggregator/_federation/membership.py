@@ -15,6 +15,7 @@ from functools import cached_property
 
 from fedjob_aggregator._members.groups import same_secret
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION, protocol_mismatch
 from fedjob_protocol._federation.admin_api import SiteState, SiteView
 from fedjob_protocol._federation.keys import MAX_SUCCESSIONS, KeyList, SiteKey, Succession, join_statement
 from fedjob_protocol._federation.names import MAX_SITES
@@ -41,8 +42,13 @@ class Enrolment:
     """Digest of the list of keys that it has confirmed."""
     max_jobs: int | None = None
     last_contact: datetime | None = None
-    is_before_projects: bool = False
-    """True if its agent is too old for projects."""
+    protocol: int = PROTOCOL_VERSION
+    """That of its agent's last poll. An agent with another one cannot poll, so this is the hub's only sign of it."""
+
+    @property
+    def mismatch(self) -> str | None:
+        """The refusal that its agent gets, unless it has been upgraded since its last poll."""
+        return protocol_mismatch(str(self.protocol), self.version)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,6 +127,7 @@ class Membership:
             state=SiteState.CONNECTED if is_connected else SiteState.ABSENT,
             key=enrolment.key,
             version=enrolment.version,
+            mismatch=enrolment.mismatch,
             last_contact=enrolment.last_contact,
             has_confirmed=enrolment.confirmed == self.keys_digest,
             invited_until=until,

@@ -1,7 +1,6 @@
 """The researchers, projects and requests of a hub, in memory and in its folder. A change counts once it is stored.
 
-They have files of their own, which an earlier release leaves alone. A request keeps a copy of its results, since the
-files of its job expire.
+A request keeps a copy of its results, since the files of its job expire.
 """
 
 import secrets

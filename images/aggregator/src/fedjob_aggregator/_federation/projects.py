@@ -11,7 +11,6 @@ from datetime import datetime
 from functools import cached_property
 
 from fedjob_aggregator._federation.membership import Membership
-from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.project_api import ProjectSite
@@ -75,9 +74,8 @@ class HubProject:
         return self.agreed is not None and self.agreed.keys.get(researcher) == self.document.keys[researcher]
 
     def barred_at(self, site: str) -> tuple[str, ...]:
-        """Return the researchers whom a site has barred. A project of an earlier release has only the answers."""
-        answer = self.answers.get(site)
-        return self.bars.get(site, answer.decision.barred if answer else ())
+        """Return the researchers whom a site has barred."""
+        return self.bars.get(site, ())
 
     @property
     def barred(self) -> frozenset[str]:
@@ -86,14 +84,13 @@ class HubProject:
 
     def amended(self, amendment: "HubProject") -> "HubProject":
         """Return an amendment with all that its sites need not say again."""
-        bars = {site: self.barred_at(site) for site in self.document.sites}
-        return replace(amendment, agreed=self.agreed, bars=bars, overlap_allowed_by=self.overlap_allowed_by)
+        return replace(amendment, agreed=self.agreed, bars=self.bars, overlap_allowed_by=self.overlap_allowed_by)
 
     def decide(self, site: str, decision: ProjectDecision, members: Membership) -> "HubProject":
         """Record a site's decision."""
         answer = SiteAnswer(decision=decision, since=members.enrolment(site).since)
         barred = decision.barred
-        if decision.verdict is not Verdict.APPROVED:  # an agent of an earlier release then lists nobody
+        if decision.verdict is not Verdict.APPROVED:  # only an approval lifts a bar
             barred = tuple(sorted({*barred, *self.barred_at(site)}))[:MAX_RESEARCHERS]
         decided = replace(self, answers={**self.answers, site: answer}, bars={**self.bars, site: barred})
         if decision.allows_overlap and site not in self.overlap_allowed_by:
@@ -126,10 +123,8 @@ class HubProject:
         enrolment = members.joined.get(site)
         if enrolment is None:
             return ProjectDecision(verdict=Verdict.REMOVED, digest=self.digest, message=f"it {members.absence(site)}")
-        if enrolment.is_before_projects:
-            problem = f"its agent runs fedjob {enrolment.version}, which has no projects"
-            message = f"{problem}; {site} has to upgrade to {__version__} or later"
-            return ProjectDecision(verdict=Verdict.REFUSED, digest=self.digest, message=message)
+        if enrolment.mismatch:
+            return ProjectDecision(verdict=Verdict.REFUSED, digest=self.digest, message=enrolment.mismatch)
         answer = self.answers.get(site)
         if answer and answer.since == enrolment.since and answer.decision.digest == self.digest:
             return answer.decision

@@ -16,7 +16,7 @@ from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, describ
 from fedjob_aggregator._federation.rates import RateLimit
 from fedjob_aggregator._federation.site_service import SiteService
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._codes.routes import DIGEST_HEADER, REGISTER_PATH, __version__
+from fedjob_protocol._codes.routes import DIGEST_HEADER, REGISTER_PATH
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
@@ -77,7 +77,7 @@ def login_routes(service: SiteService) -> APIRouter:
     @router.post("/client", include_in_schema=False)
     async def register(_request: Request) -> Response:
         # A client that takes the hub for an aggregator registers here.
-        remedy = f"upgrade to fedjob {__version__} or later, and run `fedjob-client join` with an invitation"
+        remedy = "run `fedjob-client join` with an invitation"
         raise Refusal(ErrorCode.FORBIDDEN, f"this is the hub of a federation; {remedy} from its coordinator")
 
     return router
@@ -128,7 +128,7 @@ def agent_routes(service: SiteService) -> APIRouter:
 
     @router.get(routes.SITE_ANALYSIS_PATH, **described(JobScope, parameters=[JOB]))
     async def get_analysis(request: Request) -> Response:
-        """Return a job's analysis without its defaults, so that an older site only refuses new fields in use."""
+        """Return a job's analysis without its defaults."""
         site = authenticate_and_count(request)
         analysis = state.job(request.path_params["job"], site).analysis
         return Response(analysis.model_dump_json(by_alias=True, exclude_defaults=True), media_type="application/json")

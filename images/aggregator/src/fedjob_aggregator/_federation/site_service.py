@@ -20,6 +20,7 @@ from fedjob_aggregator._federation.projects import project_notices
 from fedjob_aggregator._federation.state import HubState
 from fedjob_aggregator._federation.views import UNTAGGED, job_notices, tagged
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote, shortened
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION
 from fedjob_protocol._federation.jobs import FileInfo
 from fedjob_protocol._federation.keys import Succession
 from fedjob_protocol._federation.projects import Project, ProjectDecision
@@ -75,7 +76,7 @@ class SiteService:
         state = self.state
         site = self.site_of(credential)
         verdicts = {decision.verdict for decision in poll.decisions.values()}
-        verdicts |= {decision.verdict for decision in (poll.projects or {}).values()}
+        verdicts |= {decision.verdict for decision in poll.projects.values()}
         if claimed := HUB_VERDICTS & verdicts:
             raise Refusal(ErrorCode.BAD_REQUEST, f"decisions: only the hub gives the verdict {min(claimed)}")
         presence = state.presence[site]
@@ -145,11 +146,11 @@ class SiteService:
             version=poll.version,
             confirmed=poll.confirmed,
             max_jobs=poll.max_jobs,
-            is_before_projects=poll.projects is None,
+            protocol=PROTOCOL_VERSION,
         )
         if reported != enrolment:
             state.save_members(state.members.update({site: reported}))
-        for name, project_decision in (poll.projects or {}).items():
+        for name, project_decision in poll.projects.items():
             self._record_on_project(site, name, project_decision)
         for uid, decision in poll.decisions.items():
             job = state.jobs.get(uid)  # an agent may know of a job that is pruned

@@ -17,11 +17,12 @@ from datetime import datetime
 from typing import Final
 
 from fedjob_aggregator._federation.admission import Grant, admit
-from fedjob_aggregator._federation.folder import HubFolder, HubRecord, OfferRecord
+from fedjob_aggregator._federation.folder import FORMAT, HubFolder, HubRecord, OfferRecord
 from fedjob_aggregator._federation.jobs import HubJob
 from fedjob_aggregator._federation.keyring import Keyring, advice_after_move
 from fedjob_aggregator._federation.logins import Logins
 from fedjob_aggregator._federation.membership import Membership
+from fedjob_aggregator._federation.migration import migrate
 from fedjob_aggregator._federation.presence import Presence
 from fedjob_aggregator._federation.project_store import ProjectStore
 from fedjob_aggregator._federation.projects import HubProject
@@ -64,6 +65,9 @@ class HubState:
         record = folder.read(name)
         self._offers = folder.read_offers()
         self.jobs = folder.read_jobs()
+        if record and record.format < FORMAT:
+            migrate(folder.path)
+            record = folder.read(name)
         self.keyring = record.keyring if record else Keyring.create(name, url, has_authority=has_authority)
         self.members = record.members if record else Membership(hub=self.keyring.identity.id)
         self.store = ProjectStore(folder.path, self.keyring.identity.id)

@@ -66,13 +66,14 @@ def job_view(job: HubJob, members: Membership, connected: AbstractSet[str], gran
 
     def participation(site: str) -> Participation:
         verdict, message = job.verdict(site, members)
+        enrolment = members.joined.get(site)
         decided = job.decision_of(site, members)
         is_admitted = job.runs_at(site, members)
         has_member = is_admitted and site in connected  # only then is the site's last report still true
         return Participation(
             name=site,
             verdict=verdict,
-            message=message,
+            message=(enrolment and enrolment.mismatch) or message,
             is_connected=site in connected,
             is_admitted=is_admitted,
             is_busy=site in grant.busy,

@@ -28,6 +28,7 @@ from fedjob_protocol._codes.routes import (
     REGISTER_PATH,
     TOKEN_HEADER,
     VERSION_HEADER,
+    protocol_mismatch,
 )
 from fedjob_protocol._http.application import (
     answer,
@@ -74,7 +75,7 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             await read_message(request, RegisterRequest, limit=MAX_REGISTRATION_BYTES),
             peer=registrations.peer_of(request.headers, request.client.host if request.client else ""),
             shown=request.headers.get(TOKEN_HEADER),
-            protocol=request.headers.get(PROTOCOL_HEADER),
+            mismatch=protocol_mismatch(request.headers.get(PROTOCOL_HEADER), request.headers.get(VERSION_HEADER)),
         )
         if registered.client is not None:  # it has an index, and so may upload
             registered.piece_bytes = PIECE_BYTES
@@ -91,8 +92,6 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         registrations.check_credential(message.boot_id, request.headers.get(TOKEN_HEADER, ""))
         seconds = wait_seconds(request, POLL_SECONDS)
         requests = await while_connected(request, registrations.requests(message, seconds=seconds))
-        if VERSION_HEADER not in request.headers:
-            requests = registrations.relay.fit_for_old_release(message.boot_id, requests)
         state = service.state
         round_number = None
         if state.current is not None:

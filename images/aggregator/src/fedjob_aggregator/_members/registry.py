@@ -31,7 +31,7 @@ from fedjob_aggregator._members.pulses import Pulses
 from fedjob_aggregator._members.relay import Relay
 from fedjob_aggregator._storage.disk import Disk
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._codes.routes import PEER_HEADER, check_protocol
+from fedjob_protocol._codes.routes import PEER_HEADER
 from fedjob_protocol._messages.registration import (
     LOST_SECONDS,
     RETURN_SECONDS,
@@ -210,9 +210,9 @@ class Registrations:
     # Registration
 
     async def register(
-        self, request: RegisterRequest, *, peer: str, shown: str | None = None, protocol: str | None = None
+        self, request: RegisterRequest, *, peer: str, shown: str | None = None, mismatch: str | None = None
     ) -> RegisteredAnswer:
-        """Register a client durably; arguments as for `accept`, and the version of its protocol.
+        """Register a client durably; arguments as for `accept`, and the refusal of its protocol, if any.
 
         Raises:
             Refusal: As `accept`; ``storage-full``: it could not be stored.
@@ -225,10 +225,8 @@ class Registrations:
                 self._warned_at = self._clock()
                 _log.warning("refused to register a client at %s: %s", peer, refusal.detail)
             raise
-        try:
-            check_protocol(protocol)
-        except Refusal as refusal:  # its polls will be refused; the entry lets the job's status say why
-            self._put(replace(entry, mismatch=refusal.detail, heard=entry.heard - LOST_SECONDS))
+        if mismatch:  # its polls will be refused; the entry lets the job's status say why
+            self._put(replace(entry, mismatch=mismatch, heard=entry.heard - LOST_SECONDS))
         if entry.replaced is not None:
             self.relay.end(entry.replaced)
         has_changed = (entry.identity, entry.boot_id, entry.index, entry.token_digest) not in before

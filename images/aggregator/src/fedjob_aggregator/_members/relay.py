@@ -10,7 +10,6 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.registration import (
-    MAX_REQUEST_CHARACTERS,
     MAX_REQUESTS,
     MemberAnswer,
     MemberRequest,
@@ -82,18 +81,6 @@ class Relay:
         finally:
             if self._polls.get(boot_id) is woken:
                 del self._polls[boot_id]
-
-    def fit_for_old_release(self, boot_id: str, requests: tuple[MemberRequest, ...]) -> tuple[MemberRequest, ...]:
-        """Return the requests that a member before 0.5.0 can read, and refuse the others to the operator."""
-        fitting = []
-        for request in requests:
-            waiting = self._waiting.get(boot_id, {}).get(request.id)
-            if len(request.body) <= MAX_REQUEST_CHARACTERS:
-                fitting.append(request)
-            elif waiting is not None and not waiting.answer.done():
-                problem = f"the roster has {len(request.body)} bytes, the site's release takes {MAX_REQUEST_CHARACTERS}"
-                waiting.answer.set_exception(Refusal(ErrorCode.TOO_LARGE, f"{problem}; upgrade fedjob-client there"))
-        return tuple(fitting)
 
     def end(self, boot_id: str) -> None:
         """Answer the poll of a program that is no longer a member, so that it notices."""

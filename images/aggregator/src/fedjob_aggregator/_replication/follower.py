@@ -34,11 +34,10 @@ from fedjob_protocol._codes.errors import FedJobError, ProblemDetails
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import (
     COPY_PATH,
-    PROTOCOL_HEADER,
-    PROTOCOL_VERSION,
     ROUNDS_PATH,
     STANDBY_PATH,
     TOKEN_HEADER,
+    VERSIONS,
 )
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES, Digest
 from fedjob_protocol._privacy.tls import TlsError, require_https, split_name, trusting
@@ -102,7 +101,7 @@ class Peer:
     def __init__(self, url: str, token: str | None, authority: str | None = None) -> None:
         self._url = url
         parts = urlsplit(url)
-        self._headers = {PROTOCOL_HEADER: str(PROTOCOL_VERSION), "Accept-Encoding": "identity"}
+        self._headers = {**VERSIONS, "Accept-Encoding": "identity"}
         if token is not None:
             self._headers[TOKEN_HEADER] = token
         self._connection = (

@@ -97,7 +97,6 @@ def overview(
         committed=committed,
         best=best,
         current=current,
-        takes_guests=True,
     )
 
 

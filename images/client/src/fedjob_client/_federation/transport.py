@@ -22,7 +22,7 @@ from fedjob_client._policy.proxies import Proxy, proxies_for
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._codes import routes
-from fedjob_protocol._codes.errors import ProblemDetails, quote
+from fedjob_protocol._codes.errors import ProblemDetails, Refusal, quote
 from fedjob_protocol._http.authority import server_context
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import MAX_MESSAGE, printable
@@ -74,7 +74,7 @@ def route_of(enrolment: Enrolment) -> Route:
 
 def open_session() -> aiohttp.ClientSession:
     """Open the HTTP session, inside the event loop."""
-    headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION), "Accept-Encoding": "identity"}
+    headers = {**routes.VERSIONS, "Accept-Encoding": "identity"}
     return aiohttp.ClientSession(headers=headers, auto_decompress=False, cookie_jar=aiohttp.DummyCookieJar())
 
 
@@ -107,9 +107,12 @@ async def request(
             proxy=route.proxy.url if route.proxy else None,
             proxy_headers=route.proxy.headers if route.proxy else None,
         ) as response:
+            routes.check_protocol(response.headers)
             if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
                 raise _refusal(route, response.status, await _read(response, MAX_PROBLEM_BYTES))
             return await _read(response, most)
+    except Refusal as refusal:
+        raise HubError(refusal.detail, refusal.code) from None
     except (aiohttp.ClientError, OSError) as error:
         way = f" through the proxy {route.proxy.url}" if route.proxy else ""
         raise HubError(f"cannot reach the hub at {route.url}{way}: {_cause(error, route)}") from error

@@ -27,10 +27,10 @@ import numpy as np
 from numpy.lib.array_utils import byte_bounds
 from typing_extensions import override
 
-from fedjob_client._compat.trainer_attributes import upgrade_objects
 from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.fingerprints import Snapshot, bytes_of, is_array, without_callbacks
 from fedjob_client._lifecycle.parts import LARGE_BYTES, unchanged_parts
+from fedjob_client._lifecycle.stored_names import current_module, upgrade_objects
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.trainer import TrainConfig
@@ -337,7 +337,7 @@ class _MovingUnpickler(pickle.Unpickler):
 
     @override
     def find_class(self, module: str, name: str, /) -> Any:
-        return self._move.stand_in(module, name, super().find_class(module, name))
+        return self._move.stand_in(module, name, super().find_class(current_module(module), name))
 
 
 class _StateUnpickler(_MovingUnpickler):

@@ -17,7 +17,6 @@ from typing import Any, Final
 import xxhash
 from typing_extensions import override
 
-from fedjob_client._compat.trainer_attributes import renamed_since, with_current_names
 from fedjob_client._lifecycle.attributes import attributes_of, put_back
 from fedjob_client._lifecycle.devices import Move, device_of
 from fedjob_client._lifecycle.fingerprints import Snapshot
@@ -25,6 +24,7 @@ from fedjob_client._lifecycle.loop_traces import LoopTraces
 from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads, pickled, unpickled
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import NOTHING, Kept
+from fedjob_client._lifecycle.stored_names import renamed_since, with_current_names
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import TrainerError, one_line
 from fedjob_client.trainer import Stateful

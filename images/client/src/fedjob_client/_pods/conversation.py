@@ -11,7 +11,6 @@ from pydantic import ValidationError
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._pods.link import FrameError, Link
 from fedjob_client._pods.messages import (
-    LINK_VERSION,
     Cancel,
     Charge,
     Charged,
@@ -30,7 +29,7 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import Cancelled, ClientError, RefusedError
 from fedjob_client.trainer import Params
-from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._codes.routes import protocol_mismatch
 from fedjob_protocol._numerics.tensors import HALVES_KEY, encode_chunks
 
 TICK_SECONDS: Final = 0.25
@@ -71,10 +70,8 @@ class Conversation:
             hello = Hello.model_validate_json(self._link.receive())
         except ValidationError as error:
             raise FrameError(first_error(error.errors())) from None
-        if hello.version != LINK_VERSION:
-            which = "an older" if hello.version < LINK_VERSION else "a newer"
-            problem = f"it has {which} fedjob, which cannot work with the site's agent of {__version__}"
-            raise RefusedError(f"image: {problem}; build it on the client image of that version")
+        if problem := protocol_mismatch(str(hello.version), hello.release):
+            raise RefusedError(f"image: {problem}")
         self._state.send(self._link)
         self._link.send(request, [archive], len(archive))
         outcome, _ = self._outcome(call, may_cancel=False)

@@ -15,8 +15,6 @@ from fedjob_client.errors import ClientError, ColumnError, RefusedError, _Misuse
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 
-UNKNOWN_SETTING: Final = "UnknownSetting"
-"""The type of the failure of an image whose fedjob is older than the job needs."""
 SEE_LOG: Final = "the job's member.log at the site has the details"
 _OF_TRAINERS: Final = frozenset(
     {
@@ -51,8 +49,6 @@ def error_of(failure: Failure, *, tells_words: bool, libraries: Collection[str])
     if missing := [name for name in failure.missing if name in libraries]:
         problem = f"it imports {shortened(missing, 10)}, which the image of the training pod lacks"
         return RefusedError(f"code: {problem}; name an image that has it in the group's image, or do without it")
-    if failure.type_name == UNKNOWN_SETTING:
-        return RefusedError("image: its fedjob does not know a setting of this job; build it on a newer client image")
     type_name = failure.type_name if _TYPE_NAME.fullmatch(failure.type_name) else "Exception"
     public = (tells_words and failure.public) or f"{type_name} in the training pod; {SEE_LOG}"
     if failure.reason == Reason.REFUSED_BY_SITE:

@@ -27,7 +27,6 @@ from fedjob_protocol.aggregator_api import MAX_TRACEBACK, TrainingReport
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE, Answer, Lines, Message, Metrics, Name, Sha256Digest, ShortText
 
-LINK_VERSION: Final = 1
 MAX_STATE_FILES: Final = 10_000
 MAX_MISSING: Final = 100
 

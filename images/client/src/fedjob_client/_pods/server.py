@@ -15,10 +15,8 @@ from typing_extensions import override
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.mechanism import Mechanism
-from fedjob_client._pods.failures import UNKNOWN_SETTING
 from fedjob_client._pods.link import Link
 from fedjob_client._pods.messages import (
-    LINK_VERSION,
     MAX_MISSING,
     Cancel,
     Charge,
@@ -41,7 +39,7 @@ from fedjob_client._training.model_files import LoadedModel, decoded
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import Cancelled, public_message, raised_by_user
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._privacy.settings import Spending
 from fedjob_protocol._tables.preparation import preparation_of
@@ -79,7 +77,7 @@ class Server:
     def serve(self) -> NoReturn:
         """Serve until the link raises `LinkError`."""
         link = self._link
-        link.send(Hello(version=LINK_VERSION, release=__version__))
+        link.send(Hello(version=PROTOCOL_VERSION, release=__version__))
         while True:
             if link.wait(None):
                 self._take(link.receive())
@@ -91,7 +89,7 @@ class Server:
         except ValidationError as error:
             link.payload(link.unread)
             message = first_error(error.errors())[:MAX_MESSAGE]
-            link.send(Outcome(failure=Failure(reason=Reason.INVALID_SPEC, type_name=UNKNOWN_SETTING, message=message)))
+            link.send(Outcome(failure=Failure(reason=Reason.INVALID_SPEC, message=message)))
             return
         match request:
             case StateFile():

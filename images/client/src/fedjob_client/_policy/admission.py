@@ -6,8 +6,6 @@ the coordinator can foresee a refusal. They read the site's terms, and yield *ob
 first. The job that comes back has the site's files and settings filled in.
 """
 
-from typing import Final
-
 from fedjob_client._policy.job_data import check_named_columns, site_data
 from fedjob_client._policy.job_policy import need_of_agent
 from fedjob_client._policy.policy import SitePolicy
@@ -20,10 +18,6 @@ from fedjob_protocol._policy.method_rules import epoch_objections, step_objectio
 from fedjob_protocol._policy.rules import Stage, objections
 from fedjob_protocol._policy.sum_rules import leak_objections, training_leak
 from fedjob_protocol.config import ClientConfig, ModelConfig, Role
-
-# Earlier releases had these two limits here, and users may import them.
-MAX_MADE_BYTES: Final = workload.MAX_GENERATED_BYTES
-MAX_LAYER_WIDTH: Final = workload.MAX_LAYER_WIDTH
 
 
 def permitted(site: SitePolicy, wanted: ClientConfig) -> ClientConfig:

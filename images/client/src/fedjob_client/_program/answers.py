@@ -4,8 +4,7 @@ The description is made from the very body that goes back, its *view*, so no rou
 No file is read.
 
 A view is parsed JSON, whose kind shows in its keys. ``sum`` or ``party`` marks a participant of a secure sum,
-``answers`` a step with results by client, ``question`` a survey of the columns, ``base`` an evaluation of a model, and
-``trainings`` the progress of a round.
+``answers`` a step with results by client, and ``trainings`` the progress of a round.
 """
 
 import json
@@ -38,17 +37,7 @@ _TASKS: Final[Mapping[str, TaskKind]] = {
     routes.DISMISSAL_PATH: "status",
     routes.ROUND_PATH: "status",
     routes.STEP_PATH: "train",
-    routes.HOST_TRAIN_PATH: "train",
-    routes.HOST_SURVEY_PATH: "survey",
-    routes.HOST_EVALUATE_PATH: "evaluate",
-    routes.INIT_PATH: "init",
-    routes.TRAIN_PATH: "train",
-    routes.SECURE_TRAIN_PATH: "train",
     routes.ROSTER_PATH: "train",
-    routes.SURVEY_PATH: "survey",
-    routes.SECURE_SURVEY_PATH: "survey",
-    routes.EVALUATE_PATH: "evaluate",
-    routes.SECURE_EVALUATE_PATH: "evaluate",
     routes.REVEAL_PATH: "reveal",
 }
 _NOT_COPIED: Final = frozenset({"summary", "blank", "sums", "masked", "seed"})
@@ -102,10 +91,6 @@ def undelivered(answer: MemberAnswer, cause: str) -> MemberAnswer:
         return answer.model_copy(update={"body": json.dumps(kept | {"answers": dict.fromkeys(clients, failure)})})
     if "sum" in view:
         kept = {"sum": view["sum"]}
-    elif "question" in view:
-        kept = {"question": {}}
-    elif "base" in view:
-        kept = {"base": view["base"], "state": EvaluationState.FAILED}
     else:
         problem = Refusal(ErrorCode.UNAVAILABLE, f"{Reason.TRANSFER_FAILED}: {cause}").problem()
         return answer.model_copy(update={"status": problem.status, "body": problem.model_dump_json()})
@@ -132,8 +117,6 @@ def _own_answer(view: dict[str, Any]) -> dict[str, Any]:
     """Return the answer of a member's one client, if a view has one."""
     if view.get("party"):
         return dict(view["party"])
-    if clients := view.get("clients"):
-        return dict(next(iter(clients.values())))
     if not view.get("answers"):
         return view
     answer = next(iter(view["answers"].values()))

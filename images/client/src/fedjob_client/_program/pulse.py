@@ -43,7 +43,7 @@ class Pulse:
     def direct(self, urls: Sequence[str], run: str, credentials: Mapping[str, str | None]) -> None:
         """Send the pulse of a ``run`` to the first of some URLs that takes it; ``credentials`` are headers."""
         headers = {
-            routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION),
+            **routes.VERSIONS,
             routes.BOOT_HEADER: run,
             **{name: value for name, value in credentials.items() if value},
             "Content-Length": "0",

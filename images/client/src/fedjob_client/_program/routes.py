@@ -13,7 +13,6 @@ from starlette.background import BackgroundTask
 from starlette.requests import Request
 from starlette.responses import Response
 
-from fedjob_client._compat.step_routes import released_router
 from fedjob_client._program.backend import Placement, gpu_use, job_placement, lab_placement
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.service import Service
@@ -37,14 +36,12 @@ from fedjob_protocol._messages.client_api import (
 from fedjob_protocol._messages.host_api import CountRequest, Counts
 from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol._messages.pulse import PulseTarget
-from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_protocol.wire import MAX_MESSAGE
 
-# The routes of earlier releases stay, for their operators.
-job_router = APIRouter(tags=["job"], routes=[*released_router.routes])
+job_router = APIRouter(tags=["job"])
 
 _log = logging.getLogger(__name__)
 
@@ -123,7 +120,6 @@ def _info_of(service: Service) -> ClientInfo:
         name=config.name if config else f"client-{index}",
         backend=backend,
         identity=service.handshake.job.party.identity.public if service.handshake else None,
-        steps=tuple(Purpose),
         has_pulse=service.pulse is not None,
         needed_peers=needed_peers(service.settings.site.require.secure_aggregation),
         device_problem=problem[:MAX_MESSAGE] if problem and tells_device_details else None,

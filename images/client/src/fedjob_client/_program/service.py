@@ -49,7 +49,6 @@ from fedjob_client._training.training import announced_examples
 from fedjob_client.errors import ClientError, public_message
 from fedjob_client.settings import Settings
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._compat.old_names import moved
 from fedjob_protocol._messages.client_api import ClientInfo, ModelOrigin
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._policy.workload import policy_of
@@ -134,12 +133,6 @@ class Service:
             self._begin_host(loaded)
         elif loaded is not None:
             self._begin(loaded, loaded.config, party_of(loaded.config, settings))
-
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> object:
-            """Return an attribute that an earlier release had, for code that still uses it."""
-            return moved(__name__, "service_attribute")(self, name)
 
     @property
     def steps(self) -> Steps:

@@ -37,8 +37,6 @@ class Handshake:
         self.job = job
         self.proofs: dict[str, Proof] = {}
         """For the audit log: the protection of the last masked answer or seed, by the public key of its attempt."""
-        self.old_aggregator: str | None = None
-        """The boot id of an aggregator whose release is too old to take the reports of trainings with a statement."""
         self._compared_code: dict[str, list[str]] = {}
         self.worker = Worker()  # unlike a lock, it stays in order when a caller is cancelled
 

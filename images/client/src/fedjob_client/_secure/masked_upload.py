@@ -34,7 +34,6 @@ from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.party_api import ReadyWithReports
-from fedjob_protocol._privacy.secure_api import ReadyReport
 from fedjob_protocol._runtime.concurrency import computed
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
@@ -193,7 +192,7 @@ class MaskedUpload(ToAggregator):
         await asyncio.to_thread(file.discard)
 
     async def _announce(self, seconds: float) -> None:
-        """Send the party's signed statement, with the reports of its trainings if the aggregator takes them."""
+        """Send the party's signed statement, with the reports of its trainings."""
         task = self.task
         target = self._target()
         party_input = await self._current_input()
@@ -201,24 +200,12 @@ class MaskedUpload(ToAggregator):
         assert task.sum_name is not None
         assert task.sum_url is not None
         ready = await self._handshake.ready(task.sum_name, party_input)
-        report = ReadyReport(job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready)
-        about = Outgoing(task="status", round=task.round)
-        send = partial(self._transfer.report_ready, task.sum_url, seconds=seconds, about=about)
-        is_known_to_refuse_reports = self._handshake.old_aggregator == target.boot_id
-        if is_known_to_refuse_reports:
-            await send(report)
-            return
         reports = {  # as they would fit into the headers of single uploads
             client: TrainingReport.model_validate_json(training_header(whole))
             for client, whole in party_input.reports.items()
         }
-        try:
-            await send(ReadyWithReports(**dict(report), reports=reports))
-        except TransferError as error:
-            if error.code not in (ErrorCode.BAD_REQUEST, ErrorCode.TOO_LARGE):
-                raise
-            await send(report)
-            _log.warning(
-                "the aggregator takes no reports of masked trainings, so the job lacks their warnings; upgrade it"
-            )
-            self._handshake.old_aggregator = target.boot_id
+        report = ReadyWithReports(
+            job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready, reports=reports
+        )
+        about = Outgoing(task="status", round=task.round)
+        await self._transfer.report_ready(task.sum_url, report, seconds=seconds, about=about)

@@ -58,11 +58,10 @@ class UpdateSum:
     A large earlier input that is only in memory is used up by the first update, so that there is never a second sum.
 
     ``context`` is the digest of job and round, and ``rule`` has the aggregator's weighting, clipping and scale. With
-    ``is_host``, several updates are expected, so the first is not kept. Further keyword arguments, which callers of
-    earlier releases pass, are ignored.
+    ``is_host``, several updates are expected, so the first is not kept.
     """
 
-    def __init__(self, context: str, rule: SumRule, earlier: Input | None, *, is_host: bool = False, **_: bool) -> None:
+    def __init__(self, context: str, rule: SumRule, earlier: Input | None, *, is_host: bool = False) -> None:
         if earlier is None:
             earlier = Input(context=context, examples={}, form="wide", data=b"")
         self._context = context

@@ -30,10 +30,8 @@ from fedjob_operator._build.names import (
 from fedjob_operator._core.state.gpus import gpus_of, names_gpu
 from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, __version__
 from fedjob_protocol._federation.routes import ADMIN_PORT
-from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
-from fedjob_protocol._runtime.process import EXIT_USAGE
 from fedjob_protocol._user_code.preparation import STEPS_MODULE
 from fedjob_protocol.wire import printable
 
@@ -68,18 +66,13 @@ _CANNOT_PULL: Final = re.compile(
 _CANNOT_START: Final = re.compile(r"^((Create|Run)Container\w*Error|StartError|ContainerCannotRun|P\w+HookError)$")
 """Reasons of a kubelet for a container that cannot start."""
 _NO_CONFIG: Final = re.compile(r"""(secret|configmap)s? "[^"]*" not found|couldn't find key """)
-_TOO_OLD: Final = Cause(
+_OTHER_RELEASE: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
-    message="the client in this image cannot unpack submitted code; rebuild the image on the current client image, or "
-    "submit with --no-code",
+    message=f"the fedjob in this image cannot read the settings of fedjob {__version__}; rebuild it on that version",
 )
 _CANNOT_INSTALL: Final = Cause(
     reason=Reason.PROTOCOL_MISMATCH,
     message="the python of this image has no fedjob that can install requirements; rebuild it on the current image",
-)
-_WITHOUT_TLS: Final = Cause(
-    reason=Reason.PROTOCOL_MISMATCH,
-    message="the program in this image is too old for privacy.tls; use the current image, or rebuild yours on it",
 )
 
 
@@ -485,8 +478,6 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
         return _ASKED_TO_STOP[code]
     if code in _NO_PROGRAM:
         end = Cause(reason=Reason.CONTAINER_CANNOT_RUN, message=f"{_NO_PROGRAM[code]} (exit code {code})")
-    if is_program and code == EXIT_USAGE and REQUIRE_TLS_OPTION in message:
-        return _WITHOUT_TLS
     with_client = end.during(message)
     if with_client != end:
         return with_client
@@ -496,10 +487,10 @@ def _exit_of(terminated: Document, *, container: str = "", memory: str = "") -> 
 
 
 def _reported(message: str) -> Cause | None:
-    """Return the cause that one of our programs has left, or that its image is too old for the job's code."""
+    """Return the cause that one of our programs has left, or that the image lacks this version of them."""
     if reported := Cause.reported(message):
-        is_too_old = reported.reason is Reason.INVALID_SPEC and "needsCode" in reported.message
-        return _TOO_OLD if is_too_old else Cause(reason=reported.reason, message=one_line(reported.message))
+        is_other_release = reported.reason is Reason.INVALID_SPEC and "FEDJOB_CONFIG" in reported.message
+        return _OTHER_RELEASE if is_other_release else Cause(reason=reported.reason, message=one_line(reported.message))
     return _CANNOT_INSTALL if STEPS_MODULE in message and "No module named" in message else None
 
 

@@ -26,7 +26,6 @@ from fedjob_operator._core.state.sites import (
     GONE,
     MAX_NAMED,
     MAX_REASON,
-    UNKNOWN_SETTING,
     active_view,
     hub_outage,
     lacks,
@@ -187,8 +186,6 @@ def _waiting_message(context: Context, federation: JobFederation, view: JobView 
 
 def _with_advice(context: Context, view: JobView, message: str) -> str:
     """Add the causes of a refusal that a site cannot know."""
-    if UNKNOWN_SETTING.search(message):
-        return f"{message}; a site that does not know a setting may have to upgrade fedjob-client"
     group = federation_group(context.spec)
     is_refused = any(site.verdict is Verdict.REFUSED for site in view.sites)
     has_code = context.seen.analysis is not None and context.seen.analysis.code is not None

@@ -19,7 +19,7 @@ from fedjob_operator._core.state.contention import Shortage
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.gpus import gpu_requests
 from fedjob_operator._core.state.inventory import EVALUATOR, Inventory, SlotState, clients_in
-from fedjob_operator._core.state.observed import PodRole, PodView
+from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import NO_ROOM, Reason
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import Notice
@@ -147,9 +147,7 @@ def _may_release(context: Context, placed: Iterable[SlotState]) -> bool:
         return False
     clients = (state for state in placed if state.role is PodRole.CLIENT)
     return not any(
-        _may_have_only_copy(context, client_group(context.job, state.index), state.pod)
-        for state in clients
-        if state.pod
+        _may_have_only_copy(context, client_group(context.job, state.index)) for state in clients if state.pod
     )
 
 
@@ -162,7 +160,7 @@ def _has_announced_state(context: Context) -> bool:
     return any(not _STATE_AT_RISK.isdisjoint(item.notices or ()) for item in contributors)
 
 
-def _may_have_only_copy(context: Context, group: ClientGroup, pod: PodView) -> bool:
+def _may_have_only_copy(context: Context, group: ClientGroup) -> bool:
     """Return whether a pod may hold state that is nowhere else, although no client has announced any."""
     spec = context.spec
     if has_lasting_state(context.job, group):
@@ -174,8 +172,6 @@ def _may_have_only_copy(context: Context, group: ClientGroup, pod: PodView) -> b
         return not group.stateless
     if not runs_own_code(spec, group):
         return False
-    # The user's code has no state if its clients would have announced one. Noise hides that, and release 0.2 is silent.
-    info = context.seen.infos.get(pod.incarnation)
-    is_old = info is not None and info.steps is None
+    # The user's code has no state if its clients would have announced one. Noise hides that.
     has_noise = spec.privacy is not None and spec.privacy.differential is not None
-    return context.status.rounds.committed < 1 or has_noise or is_old
+    return context.status.rounds.committed < 1 or has_noise

@@ -152,6 +152,4 @@ def policy_obstacle(context: Context, others: Collection[int]) -> str | None:
         if demand is not None and len(identities.intersection(demand.identities)) < demand.least:
             site = client_title(context.job, index)
             return f"the policy of {site} needs {demand.least} of the sites that it lists in each sum"
-        if pods[index].relay is not None and not info.has_pulse:
-            return f"{client_title(context.job, index)} is too old to tell whether its policy allows that"
     return None

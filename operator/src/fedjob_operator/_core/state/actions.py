@@ -10,7 +10,6 @@ it go through an aggregator. A host is a pod with several clients. The hub is th
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from enum import StrEnum
 from typing import ClassVar
 
 from typing_extensions import override
@@ -238,21 +237,12 @@ class WatchRound(Call):
     """With secure aggregation: the round's state as last seen, such as Masking. Each state has its own watch."""
 
 
-class ClientApi(StrEnum):
-    """The routes at which a pod takes tasks: ``/v1/steps``, or those that clients and hosts had in release 0.2.0."""
-
-    STEPS = "Steps"
-    RELEASED_CLIENT = "ReleasedClient"
-    RELEASED_HOST = "ReleasedHost"
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartTask(Call):
     """Send a client its task of a round, or a host those of its participants."""
 
     round: int
     task: StepTask
-    api: ClientApi = ClientApi.STEPS
     revision: int = 0
     """Changes within an attempt when a host's share of the participants may have grown."""
 
@@ -294,7 +284,6 @@ class AskClients(Call):
     """Ask the clients of a pod, or the evaluator, for their answers to a statistic, and wait some seconds for them."""
 
     task: StepTask
-    api: ClientApi = ClientApi.STEPS
 
     @property
     @override

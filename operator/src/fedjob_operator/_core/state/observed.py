@@ -9,16 +9,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
-from functools import wraps
 from signal import Signals
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Final, Self
 
 from fedjob_operator._api.status import Origin
 from fedjob_operator._api.volumes import VolumeRecord
 from fedjob_operator._core.state.contention import Contention
 from fedjob_operator._core.state.roles import PodRole as PodRole  # noqa: PLC0414 - exported
 from fedjob_protocol._codes.reasons import REPORTED, Reason
-from fedjob_protocol._compat.old_names import moved
 from fedjob_protocol._federation.admin_api import JobView, SiteView
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView
@@ -373,14 +371,6 @@ class Observed:
     failures: Mapping[str, CallFailure] = field(default_factory=dict)
     """By `Action.key`: actions whose last attempt failed."""
 
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> object:
-            """Compute a field of older releases from `replies`, for code that still reads it."""
-            if name not in ("summaries", "host_summaries", "parties"):
-                raise AttributeError(f"'Observed' object has no attribute {name!r}")
-            return moved(__name__, "observed_field")(self, name)
-
     def _evaluations(self, role: PodRole) -> dict[int, EvaluationView]:
         """Return the newest evaluations without masks, by index."""
         views: dict[int, EvaluationView] = {}
@@ -406,18 +396,3 @@ class Observed:
     def client_evaluations(self) -> dict[int, EvaluationView]:
         """Last evaluation by client index."""
         return self._evaluations(PodRole.CLIENT)
-
-
-# Code for older releases may pass these fields to `Observed`. Its constructor converts them to `replies`.
-if not TYPE_CHECKING:
-    _RELEASED_FIELDS: Final = frozenset({"evaluation", "client_evaluations", "summaries", "host_summaries", "parties"})
-
-    _init = Observed.__init__
-
-    @wraps(_init)
-    def _init_with_released_fields(self: Observed, **fields: Any) -> None:
-        if not _RELEASED_FIELDS.isdisjoint(fields):
-            fields = moved(__name__, "with_replies")(fields)
-        _init(self, **fields)
-
-    Observed.__init__ = _init_with_released_fields

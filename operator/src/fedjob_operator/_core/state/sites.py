@@ -4,7 +4,6 @@ A job in a federation asks the hub, the program that the sites connect to, for t
 Their order gives their client indices. The decision uses the other functions to read the hub's later answers.
 """
 
-import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import timedelta
 from typing import Final
@@ -31,8 +30,6 @@ MAX_REASON: Final = 400
 """Characters of a site's reason."""
 GONE: Final = frozenset({Verdict.REJECTED, Verdict.REMOVED})
 """Verdicts of sites that will not take part: they have rejected the job, or were removed."""
-UNKNOWN_SETTING: Final = re.compile(r"Extra inputs are not permitted|\b(?:gpus|image) is not known")
-"""The words with which a released hub or site refuses a setting that is newer than itself."""
 
 
 def needs_hub(job: FederatedJob) -> bool:
@@ -162,9 +159,6 @@ def _hub_cause(context: Context, failure: CallFailure) -> Cause:
     if failure.code == Reason.FEDERATION_NOT_FOUND:
         return Cause(reason=Reason.FEDERATION_NOT_FOUND, message=failure.message)
     message = f"the hub of federation {federation_of(context.spec)}: {failure.message}"
-    if UNKNOWN_SETTING.search(failure.message):
-        name = federation_of(context.spec)
-        message = f"the hub of federation {name} is too old for this job, so upgrade it: {failure.message}"
     return Cause(reason=Reason.HUB_UNREACHABLE, message=message)
 
 

@@ -21,7 +21,7 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Exchange, PodRole, PodView, Reply
 from fedjob_operator._core.steps.csv_columns import with_columns
 from fedjob_operator._core.steps.group_batches import with_group_batches
-from fedjob_operator._core.steps.hosts import api_of, by_pod
+from fedjob_operator._core.steps.hosts import by_pod
 from fedjob_operator._core.steps.secure_sums import Refused, refusal, sum_of, view_of
 from fedjob_operator._core.steps.secure_totals import Inputs, begin, total, unmasked
 from fedjob_protocol._codes.routes import model_path
@@ -150,7 +150,7 @@ class Collector(Generic[QuestionT, ResultT]):
         task = with_group_batches(self.context.job, pod, task.model_copy(update={"clients": tuple(clients)}))
         if task.origin:  # it names a model, so the client needs that model's order of columns
             task = with_columns(self.context, pod, task)
-        return AskClients(pod=pod, task=task, api=api_of(self.context, pod))
+        return AskClients(pod=pod, task=task)
 
     @property
     def _round(self) -> int:

@@ -12,7 +12,6 @@ a held round counts before its intent is stored, so a head start needs no write 
 """
 
 from dataclasses import replace
-from typing import Final
 
 from fedjob_operator._api.resolve import evaluates_apart, traits
 from fedjob_operator._api.status import FederatedJobStatus
@@ -23,9 +22,6 @@ from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.intents import intend
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_protocol.aggregator_api import Acknowledgement, RoundRecord
-
-_CANNOT_HOLD: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
-"""Versions of the aggregator that a job may have kept through an upgrade of the operator."""
 
 
 def head_start(context: Context, record: RoundRecord) -> Context | None:
@@ -61,9 +57,7 @@ def _can_overlap(context: Context) -> bool:
         return False
     if context.has_standbys and spec.aggregator.replication.ack is Acknowledgement.NONE:
         return False  # a failover may repeat the evaluated round, and clients can undo only their last training
-    if _may_share_gpu(context):  # its memory may not suffice for both
-        return False
-    return context.state is not None and not context.state.version.startswith(_CANNOT_HOLD)
+    return not _may_share_gpu(context)  # its memory may not suffice for both
 
 
 def _may_share_gpu(context: Context) -> bool:

@@ -12,7 +12,7 @@ from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import CurrentRound
 from fedjob_operator._core.scheduling.selection import draw
-from fedjob_operator._core.state.actions import ClientApi, CountExamples
+from fedjob_operator._core.state.actions import CountExamples
 from fedjob_operator._core.state.clients import clients_per_pod, hosted_clients
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.guests import guest_workers
@@ -93,11 +93,3 @@ def countings_ahead(context: Context, number: int) -> list[CountExamples]:
     for round_number in range(number + 1, last_round + 1):
         clients += draw(context, round_number=round_number, resample=0)
     return countings(context, tuple(dict.fromkeys(clients)), is_ahead=True)
-
-
-def api_of(context: Context, pod: PodView) -> ClientApi:
-    """Return the routes at which a ready pod takes tasks. One that lists no ``steps`` has those of release 0.2.0."""
-    info = context.seen.infos.get(pod.incarnation)
-    if info is not None and info.steps:
-        return ClientApi.STEPS
-    return ClientApi.RELEASED_HOST if is_host(context, pod) else ClientApi.RELEASED_CLIENT

@@ -221,12 +221,8 @@ def open_action(context: Context, current: CurrentRound, *, is_held: bool = Fals
 
 
 def _num_clients_to_send(context: Context) -> int | None:
-    """Return the number of clients if the algorithm may read it. Aggregators before 0.3 refuse the field."""
+    """Return the number of clients if the algorithm may read it."""
     spec = context.spec
-    leader = context.seen.replicas.get(context.leader.incarnation)
-    is_old_aggregator = leader is not None and leader.state.version.startswith(("0.1.", "0.2."))
-    if is_old_aggregator:
-        return None
     if traits(spec).needs_all_sites:  # all clients take part, so the aggregator can count them
         return None
     is_custom = spec.strategy.name not in STRATEGIES

@@ -25,7 +25,7 @@ from fedjob_protocol._privacy.credentials import range_name
 
 def _sharing_groups(context: Context) -> list[tuple[LayoutEntry, ClientGroup]]:
     """Return the stateless groups with several workers; none if the aggregator is of a release without guests."""
-    if context.state is None or not context.state.takes_guests:
+    if context.state is None:
         return []
     packed = ((entry, group) for entry, group in groups_of(context.job) if 1 < clients_per_pod(group) < entry.count)
     return [(entry, group) for entry, group in packed if is_stateless(context.spec, group)]
@@ -118,7 +118,7 @@ def recalled(context: Context, current: CurrentRound, pending: Iterable[int]) ->
 def _serves(context: Context, worker: int) -> bool:
     """Return whether a worker can train guests. One that a restarted operator has yet to ask is assumed to."""
     pod = context.pods.clients.get(worker)
-    if pod is None or pod.phase is not PodPhase.READY or not (context.state and context.state.takes_guests):
+    if pod is None or pod.phase is not PodPhase.READY or context.state is None:
         return False
     if worker in context.pods.left_out:
         return False

@@ -39,7 +39,6 @@ from fedjob_operator._core.state.conditions import departed_members, failed, mis
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import after
 from fedjob_operator._core.steps.collector import Collected, Collector
-from fedjob_operator._core.steps.hosts import by_pod
 from fedjob_operator._core.steps.secure_sums import Refused
 from fedjob_operator._core.steps.secure_totals import described
 from fedjob_protocol._codes.errors import shortened
@@ -47,7 +46,6 @@ from fedjob_protocol._codes.reasons import PERMANENT, Reason
 from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
-from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
 from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening, is_screened
@@ -165,9 +163,6 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
 
 def _screen(context: Context, current: CurrentRound, intent: SurveyStatus) -> Step | Question:
     """Return the survey's question once a project's sites have accepted the analysis, or the next step towards that."""
-    if older := _too_old_for(context, intent.clients, Screening.purpose):
-        message = f"{_named(context, older)}: too old for projects; upgrade them"
-        return failed(context, context.status, Reason.PROTOCOL_MISMATCH, message)
     transcript = Transcript()
     countings = iter(COUNTING_STATISTICS)
     while not _too_large_for_members(context, transcript):
@@ -212,9 +207,7 @@ def _omission(
     if has_begun and collector.collect(intent.clients).is_revealed:  # its secure sum is complete, whoever has left
         return None
     gone = sorted(set(intent.clients) - _present(context))
-    if older := _too_old_for(context, intent.clients, check.purpose):
-        warning = f"{_named(context, older)}: too old for {check.title}, so {check.omission}; upgrade them"
-    elif gone and _are_enough(context, set(intent.clients).difference(gone)):
+    if gone and _are_enough(context, set(intent.clients).difference(gone)):
         warning = f"{_named(context, gone)}: left before {check.title}, so {check.omission}"
     elif _too_large_for_members(context, question):
         warning = f"the columns have too many values for {check.title}, so {check.omission}"
@@ -278,16 +271,6 @@ def _failed_at_site(context: Context, reason: Reason, message: str) -> Step:
     if reason is Reason.TRANSFER_FAILED:
         message = with_remedy(message)
     return failed(context, context.status, reason, message)
-
-
-def _too_old_for(context: Context, clients: Sequence[int], purpose: Purpose) -> list[int]:
-    """Return the clients whose program does not know a statistic."""
-    too_old = []
-    for pod, pod_clients in by_pod(context, clients):
-        known_steps = context.seen.infos[pod.incarnation].steps or ()
-        if purpose not in known_steps:
-            too_old += pod_clients
-    return too_old
 
 
 def _has_table(context: Context, index: int) -> bool:

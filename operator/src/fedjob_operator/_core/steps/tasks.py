@@ -23,7 +23,7 @@ from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.guests import revision
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
 from fedjob_operator._core.steps.csv_columns import with_columns
-from fedjob_operator._core.steps.hosts import api_of, is_host
+from fedjob_operator._core.steps.hosts import is_host
 from fedjob_operator._core.steps.sharing import guests_among
 from fedjob_operator._core.steps.survey import pooled
 from fedjob_protocol._codes.reasons import Reason
@@ -74,7 +74,6 @@ def start_task(
         pod=client,
         round=current.number,
         task=with_columns(context, client, task),
-        api=api_of(context, client),
         revision=revision(current),
     )
 
@@ -101,7 +100,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     settings: dict[str, Any] = {}
     for name in TrainingSettings.model_fields:
         value = getattr(training, name)
-        settings[name] = None if value is False else value  # older clients would refuse a `false` in a task
+        settings[name] = None if value is False else value  # stored approvals have no `false`
     settings["learning_rate"] = rate
     return TrainingConfig(
         **settings,

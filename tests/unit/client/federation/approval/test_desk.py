@@ -62,7 +62,7 @@ def test_an_analysis_must_have_its_digest_and_known_fields(site):
     other = an_analysis(rounds=6).model_dump_json().encode()
     assert "none with the announced digest" in site.announce(an_analysis(), content=other)
     newer = json.dumps(an_analysis().model_dump(mode="json") | {"imputes": True}).encode()
-    assert site.announce(an_analysis(), content=newer).endswith("upgrade fedjob at the site")
+    assert "cannot read it" in site.announce(an_analysis(), content=newer)
     assert "imputes" in site.show()
     assert "must list north" in site.announce(an_analysis(sites=["south"]))
 

@@ -3,7 +3,6 @@
 import numpy as np
 import pytest
 
-from fedjob_client._compat.step_routes import released_router
 from fedjob_client._program.task_history import MAX_MODELS, MAX_QUESTIONS
 from fedjob_client._secure.job import site_identity
 from fedjob_protocol._codes import routes
@@ -83,34 +82,6 @@ async def test_a_schedule_may_only_lower_the_learning_rate(site):
         higher, lower = (task | {"config": task["config"] | {"learningRate": rate}} for rate in (0.11, 0.05))
         assert "learningRate is 0.11 instead of 0.1" in await member.refusal(higher)
         await committed(member, lower)
-
-
-@pytest.mark.parametrize("is_secure", [False, True])
-@pytest.mark.slow
-async def test_the_released_routes_are_compared_too(site, is_secure):
-    analysis = an_analysis(privacy=SECURE if is_secure else None, data=labelled(classes=2, ignore=["weight"]))
-    async with member_for(site, analysis) as member:
-        assert await member.take() is None
-        task, url = member.round(1, BASE), member.api.url
-        model, survey = {"base": BASE, "modelUrl": url}, {"question": {"known": {"weight": ["1"]}}}
-        train = model | {"config": task["config"] | {"epochs": 2}, "destination": task["destination"]}
-        hosted, clients = train | {"seeds": task["seeds"], "sumRule": RULE, "sumUrl": url}, {"clients": [0]}
-        bodies = {
-            routes.INIT_PATH: {"seed": 1, "destination": task["destination"]},
-            routes.TRAIN_PATH: train,
-            routes.HOST_TRAIN_PATH: hosted,
-            routes.SECURE_TRAIN_PATH: hosted | {"readyUrl": url},
-            routes.EVALUATE_PATH: model,
-            routes.HOST_EVALUATE_PATH: model | clients,
-            routes.SECURE_EVALUATE_PATH: model | clients | {"attempt": 1},
-            routes.SURVEY_PATH: survey,
-            routes.HOST_SURVEY_PATH: survey | clients,
-            routes.SECURE_SURVEY_PATH: survey | clients | {"attempt": 1},
-        }
-        for path in (route.path for route in released_router.routes if ("secure" in route.path) == is_secure):
-            assert (await member.refusal(bodies[path] | {"jobUid": JOB}, path.format(round_number=1))).startswith(
-                REFUSED
-            )
 
 
 @pytest.mark.slow

@@ -11,9 +11,8 @@ from fedjob_operator._core.state.gpus import count_gpus
 from fedjob_operator._core.state.observed import HubSeen
 from fedjob_operator._core.state.sites import with_federation
 from fedjob_operator._validation.rules import local_notes, unsupported_on_cluster
-from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation.admin_api import JobView
-from tests.support.builders import CLUSTER, EPOCH, a_job, at, digest_of, only, seen, settled
+from tests.support.builders import CLUSTER, EPOCH, a_job, digest_of, only, seen, settled
 from tests.unit.operator.core.federation.test_federation_decisions import SITES, listed
 
 IMAGE = f"registry.example.org/team/unet@{digest_of('image')}"
@@ -71,21 +70,8 @@ def test_what_no_training_pod_can_do_is_refused(fields, settings, words):
     assert any(words in problem.message for problem in problems)
 
 
-def test_a_hub_that_does_not_know_gpus_is_to_be_upgraded():
-    job, observed, call = announced(with_sites(gpus=1))
-    observed = observed.failing(call, ErrorCode.BAD_REQUEST, "analysis.gpus: Extra inputs are not permitted")
-    job, _ = settled(job, observed, now=at(20), platform=CLUSTER)
-    assert "the hub of federation heart is too old for this job, so upgrade it" in job.status.message
-
-
-@pytest.mark.parametrize(
-    ("refusal", "advice"),
-    [
-        ("analysis: the site's version 0.4.0 cannot read it (gpus is not known)", "upgrade fedjob-client"),
-        ("trainer: train.py is not listed", "only if spec.code.groups lists sites"),
-    ],
-)
-def test_a_refusal_comes_with_what_the_site_cannot_know(refusal, advice):
+def test_a_refusal_comes_with_what_the_site_cannot_know():
+    refusal, advice = "trainer: train.py is not listed", "only if spec.code.groups lists sites"
     job, observed, call = announced(with_sites(trainer="train.py", gpus=1).having(code=ARCHIVE))
     sites = [{"name": name, "verdict": "Refused", "message": refusal} for name in SITES]
     digest = job.status.federation.analysis

@@ -1,4 +1,4 @@
-"""What the sites' policies and older releases mean for silent clients. The model check has the course of a job."""
+"""What the sites' policies mean for silent clients. The model check has the course of a job."""
 
 import pytest
 
@@ -38,20 +38,12 @@ def test_a_site_is_left_out_if_the_others_allow_it(least):
     assert only(decided(job, there), ReportFailure).report.reason == Reason.CLIENT_SILENT
 
 
-@pytest.mark.parametrize(
-    ("fields", "cause"),
-    [
-        ({"has_pulse": True, "needed_peers": NeededPeers(identities=KEYS, least=4)}, "policy of client 0 needs 4"),
-        ({"has_pulse": False}, "client 0 is too old to tell"),
-    ],
-    ids=["all listed sites", "earlier release"],
-)
-def test_the_job_waits_rather_than_have_its_sum_refused(fields, cause):
-    there = site_3_silent(**fields)
+def test_the_job_waits_rather_than_have_its_sum_refused():
+    there = site_3_silent(has_pulse=True, needed_peers=NeededPeers(identities=KEYS, least=4))
     job, _ = settled(JOB, there)
     (entry,) = job.status.clients.silent
     assert not entry.left_out
-    assert cause in entry.message
+    assert "policy of client 0 needs 4" in entry.message
     assert entry.message in job.status.message
     assert job.status.phase is Phase.WAITING_FOR_CLIENTS
     assert not of_type(decided(job, there), ReportFailure | StartTask)

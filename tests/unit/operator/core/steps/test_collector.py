@@ -2,12 +2,10 @@
 
 import os
 from contextlib import AsyncExitStack, asynccontextmanager
-from types import SimpleNamespace
 from unittest import mock
 
 import pytest
 
-from fedjob_client._compat.step_routes import round_step, statistic_step
 from fedjob_client._program.registration import call
 from fedjob_client._program.routes import job_router
 from fedjob_client._program.service import Service, load_job
@@ -15,14 +13,11 @@ from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.settings import Settings
 from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._api.status import SecureSum, SurveyStatus
-from fedjob_operator._compat.clients import released_task
-from fedjob_operator._core.state.actions import AskClients, AskParty, FetchInfo, OpenRound, StartTask
+from fedjob_operator._core.state.actions import AskClients, AskParty, FetchInfo, OpenRound
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._http.application import Application
 from fedjob_protocol._messages.registration import MemberRequest
-from fedjob_protocol._records.round_states import RoundState
-from fedjob_protocol.aggregator_api import SumRule
-from tests.support.builders import UID, a_job, of_type, only, pod, record, seen, settled
+from tests.support.builders import UID, a_job, of_type, only, pod, seen, settled
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.unit.client.builders import a_config
 
@@ -58,7 +53,7 @@ class Surveyed(HttpPrograms):
 
 
 @asynccontextmanager
-async def surveyed(folder, privacy, older=()):
+async def surveyed(folder, privacy):
     folder.mkdir(exist_ok=True)
     async with AsyncExitStack() as stack:
         stack.enter_context(mock.patch.dict(os.environ))
@@ -73,18 +68,9 @@ async def surveyed(folder, privacy, older=()):
             app.state.service = Service(settings, load_job(config, settings), None, MetricsRecorder())
             stack.push_async_callback(app.state.service.close)
             operator.clients.append(app)
-            info = await operator.perform(FetchInfo(pod=own))
-            infos[own.incarnation] = info.model_copy(update={"steps": None}) if index in older else info
+            infos[own.incarnation] = await operator.perform(FetchInfo(pod=own))
         operator.what = operator.what.with_observed(infos=infos)
         yield operator
-
-
-@pytest.mark.costly
-@pytest.mark.parametrize(("privacy", "route", "questions"), [(None, "/v1/survey", 2), (MASKED, "/v1/secure/survey", 1)])
-async def test_a_client_without_steps_is_asked_at_its_route_for_the_same_survey(tmp_path, privacy, route, questions):
-    async with surveyed(tmp_path / "new", privacy) as new, surveyed(tmp_path / "mixed", privacy, [1]) as mixed:
-        assert (await mixed.survey()).sites == (await new.survey()).sites
-    assert (mixed.paths.count(route), mixed.paths.count("/v1/steps")) == (questions, 2 * questions)
 
 
 @pytest.mark.costly
@@ -95,12 +81,6 @@ async def test_the_comparison_follows_the_masked_survey_also_after_a_crash(tmp_p
         (warning,) = (await operator.survey(crash_at)).warnings
     assert warning.startswith("at least one site: column 'age' has a mean")
     assert operator.job.status.survey.warnings == (warning,)
-
-
-async def test_a_check_that_a_client_does_not_know_is_left_out_with_a_warning(tmp_path):
-    async with surveyed(tmp_path, MASKED, [2]) as operator:
-        (warning,) = (await operator.survey()).warnings
-    assert "clients-2: too old for the comparison of the sites, so the sites were not compared" in warning
 
 
 @pytest.mark.costly
@@ -130,20 +110,3 @@ async def test_sites_answer_one_set_of_pooled_figures_in_a_job(tmp_path, monkeyp
         operator.job = operator.job.model_copy(update={"status": status})
         with pytest.raises(AssertionError, match=r"has revealed for round 0 \(Comparison\)"):
             await operator.survey(crash_at=0)
-
-
-@pytest.mark.parametrize("privacy", [None, {"secureAggregation": {}}], ids=["plain", "masked"])
-def test_the_released_requests_of_a_host_stand_for_the_same_steps(privacy):
-    job = (
-        a_job()
-        .clients(6, clientsPerPod=2)
-        .having(privacy=privacy, evaluation={"modes": ["Clients"]})
-        .in_round(1, *range(6))
-    )
-    what, host = seen().aggregator(committed=0, term=1).ready(0, 2, 4), SimpleNamespace(config=a_config())
-    rule = SumRule(scale_bits=30, weighting="Uniform", participants=6)
-    task = of_type(settled(job, what.round(1, sum_rule=rule))[1], StartTask)[1].task
-    assert round_step(host, 1, released_task(task, is_host=True)) == task
-    what = what.round(1, RoundState.COMMITTED, record=record(1, *range(6), expects_evaluation=True))
-    task = of_type(settled(job, what)[1], AskClients)[1].task
-    assert statistic_step(host, released_task(task, is_host=True)) == task

@@ -75,13 +75,6 @@ def test_an_evaluator_on_a_gpu_works_alone_only_where_it_shares_that_with_a_clie
     assert openings(JOB, on_gpu, platform=CLUSTER)
 
 
-def test_an_aggregator_of_an_earlier_release_gets_no_held_round():
-    what = committed()
-    ((key, replica),) = what.observed.replicas.items()
-    old = replace(replica, state=replica.state.model_copy(update={"version": "0.4.0"}))
-    assert openings(JOB, what.with_observed(replicas={key: old})) == []
-
-
 @pytest.mark.parametrize(("held_for", "tasks"), [((0, 1, 2), 3), ((0, 1), 0)])
 def test_tasks_go_only_to_the_participants_that_the_aggregator_holds(held_for, tasks):
     job, decision = settled(JOB.in_round(2, 0, 1, 2), holding(committed(), held_for))

@@ -18,14 +18,13 @@ JOB = a_job().clients(12, clientsPerPod=4).policy(minReports=1)
 OPENING = {"state": "Provisioning", "deadline": None}
 
 
-def observed(*, old=(), is_aggregator_old=False, examples=None, on_gpu=()):
-    """Return three ready workers that have counted their clients. The ``old`` ones are of release 0.4.0."""
-    found = seen().aggregator(committed=0, term=1, takes_guests=not is_aggregator_old).ready(0, 4, 8)
+def observed(*, old=(), examples=None, on_gpu=()):
+    """Return three ready workers that have counted their clients. The ``old`` ones take no guests."""
+    found = seen().aggregator(committed=0, term=1).ready(0, 4, 8)
     counts = {index: ClientCount(examples=(examples or {}).get(index, 100)) for index in range(12)}
     infos = {
         key: info.model_copy(
             update={
-                "steps": ("Update",),
                 "takes_guests": info.index not in old,
                 "backend": "gpu" if info.index in on_gpu else "cpu",
             }
@@ -80,12 +79,6 @@ def test_a_worker_of_an_earlier_release_keeps_its_clients_and_gets_its_old_task(
     }
     assert (tasks[4].clients, len(tasks[0].clients), len(tasks[8].clients)) == ((4, 5, 6), 2, 2)
     assert "guests" not in tasks[4].model_dump()
-
-
-def test_an_aggregator_of_an_earlier_release_gets_no_guests():
-    job, request = opened(is_aggregator_old=True)
-    assert "sharedRanges" not in request.model_dump(by_alias=True)
-    assert shares(job, observed(is_aggregator_old=True).round(1)) == {0: [0, 1, 2]}
 
 
 def test_a_round_that_an_earlier_operator_has_opened_stays_as_it_is():

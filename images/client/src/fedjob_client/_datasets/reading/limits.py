@@ -29,7 +29,3 @@ def check_limit(found: int, limit: int, unit: str, remedy: str) -> None:
     """Raise `DataError` if a limit is exceeded."""
     if found > limit:
         raise DataError(f"has {found:,} {unit}, the limit is {limit:,}; {remedy}")
-
-
-MAX_LINE: Final = 1 << 20
-"""Unused; programs for release 0.1.0 may import it."""

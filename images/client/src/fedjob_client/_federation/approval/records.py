@@ -259,7 +259,7 @@ def _parsed(content: bytes) -> tuple[JobScope, str]:
         analysis = JobScope.model_validate_json(content)
     except ValidationError as error:
         problem = f"the site's version {__version__} cannot read it ({first_error(error.errors())[:300]})"
-        raise RefusedError(f"analysis: {problem}; upgrade fedjob at the site") from None
+        raise RefusedError(f"analysis: {problem}") from None
     return analysis, analysis.digest
 
 

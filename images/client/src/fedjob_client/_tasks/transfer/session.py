@@ -41,7 +41,7 @@ def open_session(
         context = trusting(tls.authority)
     elif authority is not None or has_https:
         context = server_context(authority)
-    headers = {routes.PROTOCOL_HEADER: str(routes.PROTOCOL_VERSION), routes.VERSION_HEADER: routes.__version__}
+    headers = dict(routes.VERSIONS)
     if token:
         headers[routes.TOKEN_HEADER] = token
     return aiohttp.ClientSession(

@@ -102,7 +102,6 @@ def _output(plugin: Plugin, kubeconfig_folder: Path, spec: dict[str, Any]) -> by
                     **{variable.name: variable.value for variable in plugin.env},
                     "KUBERNETES_EXEC_INFO": request,
                 },
-                cwd=_working_folder(plugin, kubeconfig_folder),
                 stdin=None if spec["interactive"] else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=errors,
@@ -114,21 +113,6 @@ def _output(plugin: Plugin, kubeconfig_folder: Path, spec: dict[str, Any]) -> by
     if done.returncode:
         raise LoginError(f"exit code {done.returncode}; {''.join(last_lines).strip() or 'see its output'}")
     return done.stdout
-
-
-def _working_folder(plugin: Plugin, kubeconfig_folder: Path) -> Path | None:
-    """Return the folder in which a plugin runs; ``None`` for the current one, which kubectl uses.
-
-    Release 0.2.0 ran every plugin in the kubeconfig's folder. That folder is still used if the arguments name a file
-    in it, and none in the current folder.
-    """
-    words = " ".join(plugin.args).replace("=", " ").split()
-    relative_paths = [word for word in words if not Path(word).is_absolute()]
-
-    def names_file_in(folder: Path) -> bool:
-        return any(os.path.isfile(folder / path) for path in relative_paths)  # noqa: PTH113 - never raises
-
-    return kubeconfig_folder if names_file_in(kubeconfig_folder) and not names_file_in(Path()) else None
 
 
 @contextmanager

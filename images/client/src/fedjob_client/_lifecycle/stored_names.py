@@ -1,7 +1,8 @@
-"""Read states of releases up to 0.3.0, in which the private attributes of our trainers began with one underscore.
+"""Translate the names of our modules and attributes in the states that earlier releases have stored.
 
-A client stores its trainer's attributes between rounds, as a `Kept`. When it restores them after an upgrade, these
-functions rename them, such as ``_model`` to ``_BuiltinTrainer__model``.
+A pickle cannot be rewritten without the user's classes, so its names are translated while it is read. Up to 0.4.0,
+our modules had other paths. Up to 0.3.0, the private attributes of our trainers began with one underscore, such as
+``_model`` for ``_BuiltinTrainer__model``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -11,6 +12,32 @@ from typing import Any, Final
 
 from fedjob_client._lifecycle.state_files import Kept
 from fedjob_client.data.dataset import Split
+
+_MOVED: Final[Mapping[str, str]] = {
+    "fedjob_client._library_seeds": "fedjob_client._reproducibility.library_seeds",
+    "fedjob_client._watched": "fedjob_client._instrumentation.watched_settings",
+    "fedjob_client.data.examples": "fedjob_client._datasets.media.examples",
+    "fedjob_client.data.pictures": "fedjob_client._datasets.media.pictures",
+    "fedjob_client.torch.fates": "fedjob_client.torch._tensor_roles",
+}
+"""The modules whose objects a trainer can hold, by their earlier paths."""
+_MOVED_PACKAGES: Final[Mapping[str, str]] = {
+    "fedjob_client.cuda": "fedjob_client._cuda.",
+    "fedjob_client.flower": "fedjob_client.flower._",
+    "fedjob_client.models": "fedjob_client._models.",
+    "fedjob_client.tables": "fedjob_client._tables.",
+    "fedjob_client.torch": "fedjob_client.torch._",
+    "fedjob_protocol.tables": "fedjob_protocol._tables.",
+}
+"""For the other modules of these packages: what stands before their names."""
+
+
+def current_module(stored: str) -> str:
+    """Return the path of a module that a pickle names."""
+    package, _, name = stored.rpartition(".")
+    if stored not in _MOVED and package in _MOVED_PACKAGES:
+        return _MOVED_PACKAGES[package] + name.removeprefix("_")
+    return _MOVED.get(stored, stored)
 
 
 def _with_prefix(prefix: str, names: str) -> dict[str, str]:
