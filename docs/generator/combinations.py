@@ -40,7 +40,7 @@ FEATURES: Final[Mapping[str, Mapping[str, Any]]] = {
     "external clients (`external`)": _MEMBERS,
     "`clientPods: PerRound`": {"clientPods": "PerRound"},
     "tables": _TABLES,
-    "other data": {"data": {"name": "digits"}},
+    "other data": {"data": {"name": "digits", "partition": {"scheme": "IID"}}},
     "evaluation by clients": {"evaluation": {"modes": ["Clients"]}},
     "`evaluation.periodRounds`": {"evaluation": {"periodRounds": 2}},
     "the optimizer Adam": {"training": {"optimizer": {"name": "Adam"}}},
@@ -144,7 +144,7 @@ def _job(strategy: dict[str, Any], features: tuple[str, ...]) -> FederatedJob:
     for name in features:
         spec = merged(spec, FEATURES[name], None) | {"data": FEATURES[name].get("data", spec["data"])}
     if "formula" in strategy.get("parameters", {}):  # it names the outcome
-        spec["data"] = {"name": spec["data"]["name"]}
+        spec["data"] = {key: value for key, value in spec["data"].items() if key != "parameters"}
     if "privacy" in spec and spec["data"]["name"] == "table":
         spec["privacy"]["columns"] = [{"name": "age", "mean": 50, "scale": 10}]
     spec["clientGroups"] = [spec.pop("group")]

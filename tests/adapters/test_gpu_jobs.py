@@ -59,7 +59,7 @@ class Own(TorchTrainer):
 
 def test_the_measure_has_the_activations_and_does_not_run_an_own_loop(tmp_path):
     (tmp_path / "wide.py").write_text(WIDE)
-    job = a_job().clients(10, trainer="wide:Own").having(data={"name": "digits"}, training={"batchSize": 32}).build()
+    job = a_job().clients(10, trainer="wide:Own").having(training={"batchSize": 32}).build()
     name, machine = job.spec.client_groups[0].name, Machine(cores=2, memory_bytes=4 * 10**9)
     need = measured_needs(job, {name: 10}, machine, tmp_path, str(tmp_path))[name]
     assert 200e6 < need.peak_bytes - need.resting_bytes < 600e6
@@ -78,7 +78,7 @@ class Own(TorchTrainer):
 
 def test_the_measure_has_the_second_trainer_and_model_of_a_training_alone(tmp_path):
     def need(**training):
-        job = a_job().clients(10, trainer="heavy:Own").having(data={"name": "digits"}, training=training).build()
+        job = a_job().clients(10, trainer="heavy:Own").having(training=training).build()
         name, machine = job.spec.client_groups[0].name, Machine(cores=2, memory_bytes=4 * 10**9)
         return measured_needs(job, {name: 10}, machine, tmp_path, str(tmp_path))[name]
 

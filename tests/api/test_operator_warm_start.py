@@ -63,7 +63,11 @@ def test_valid_and_invalid_warm_start_sources(cluster, home):
     claim = {"name": volume, "path": "checkpoints/round-000001.safetensors"}
     wanted["claim"] = {"name": "linear", "initFrom": {"claim": claim}}
     for name, model in wanted.items():
-        rest = {"data": {"name": "digits", "maxTrainSamples": 100}} if name == "other" else {}
+        rest = (
+            {"data": {"name": "digits", "maxTrainSamples": 100, "partition": {"scheme": "IID"}}}
+            if name == "other"
+            else {}
+        )
         cluster.submit(home, a_job(name, rounds=1, clients=1, model=model, **rest))
 
     cluster.until_phase(home, "again", "Complete")

@@ -25,6 +25,15 @@ from tests.support.waiting import wait_until
 
 SITES = ("north", "south", "lake")
 VICTIM = 2
+TWINS = """
+import sys
+
+if sys.argv[0].endswith("/fedjob") or "fedjob_operator._performer" in sys.modules:
+    from fedjob_operator._api import same_rows
+
+    same_rows._reads_stored_rows = lambda *_: False
+"""
+"""Lets both clients of a site read its whole file, as its two members do. No partition gives them equal rows."""
 
 
 class Cell(NamedTuple):
@@ -61,7 +70,7 @@ def run(subject, cell, root, rounds_before_kill=1, **fields):
     if cell.fate == "frozen":
         faults = _freezes(cell)
     settings = environment_of(faults, root) if faults else {}
-    settings |= running_first(root, SHORT_SILENCE) if cell.fate == "frozen" else {}
+    settings |= running_first(root, TWINS + (SHORT_SILENCE if cell.fate == "frozen" else ""))
     address, certificate = f"127.0.0.1:{free_port()}", str(make_certificate(root))
     listen = ("--listen", address, "--tls-cert", certificate) if cell.place == "member" else ()
     document = _job(subject, cell)

@@ -14,7 +14,7 @@ def gpu_job(folder: Path, group: dict[str, Any], **spec: Any) -> Path:
         "rounds": 2,
         "seed": 5,
         "model": {"name": "own"},
-        "data": {"name": "digits", "maxTrainSamples": 128},
+        "data": {"name": "digits", "maxTrainSamples": 256, "partition": {"scheme": "IID"}},
         "training": {"batchSize": 16},
         "clientGroups": [{"name": "clients", "replicas": 2, "clientsPerPod": 1, "device": "GPU"} | group],
         "evaluation": {"modes": ["Clients"]},

@@ -83,7 +83,7 @@ class JobBuilder:
             "rounds": 2,
             "seed": 7,
             "model": {"name": "mlp"},
-            "data": {"name": "digits"},
+            "data": {"name": "digits", "partition": {"scheme": "IID"}},
             "clientGroups": [{"name": "clients", "replicas": 3}],
             "evaluation": {"modes": []},
             "roundPolicy": {},

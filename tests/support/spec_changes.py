@@ -150,6 +150,7 @@ REFUSED = (
         refused="spec.data: cannot be changed (not given before, a mapping now)",
     ),
     Change(
+        before={"data": {"name": "digits"}},
         after={"data": {"name": "digits", "maxTrainSamples": 5}},
         refused="spec.data.maxTrainSamples: cannot be changed (not given before, 5 now)",
     ),

@@ -144,8 +144,8 @@ class DataOverride(Message):
     """An existing PersistentVolumeClaim with the data, which pods mount read-only at `/fedjob-data`. `path` and
     `parameters.testPath` are then relative to it. Only for pods on a cluster. Default: none."""
     partition: Partition | None = None
-    """Partition of the data among the clients. Default: each client trains on all the data it
-    finds."""
+    """Partition of the data among the clients. Required if several clients read the same data. Default: each client
+    trains on all its data."""
     parameters: FreeForm | None = None
     """Parameters of the dataset, which replace all of `spec.data.parameters`. For the dataset `table`, and for
     `images` and `texts` with a built-in model, give only the parameters that differ. Default:
@@ -201,6 +201,8 @@ class ClientConfig(Message):
     seed: int = Field(default=0, ge=0, le=2**63 - 1)
     model: ModelConfig
     data: DataConfig
+    same_rows: str | None = Field(default=None, exclude_if=is_absent)
+    """Why a user's trainer must not load the built-in data set: other clients would get the same rows."""
     trainer: Annotated[str, Field(pattern=_TRAINER_PATTERN, max_length=253)] | None = None
     """``package.module:Class``, or the relative path of a script; absent: the built-in trainer for the model."""
     trainer_path: str | None = None

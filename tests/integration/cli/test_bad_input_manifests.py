@@ -14,7 +14,7 @@ metadata: {name: wrong}
 spec:
   rounds: 2
   model: {name: softmax}
-  data: {name: digits}
+  data: {name: digits, partition: {scheme: IID}}
   training: {epochs: 1, learningRate: 0.1}
   roundPolicy: {clientsPerRound: 2, minReports: 2}
   clientGroups:

@@ -121,7 +121,7 @@ def test_columns_of_very_different_scale_cause_one_warning(tmp_path):
             "shops",
             rounds=1,
             model={"name": "logistic"},
-            data={"name": "csv", "path": "shops.csv"},
+            data={"name": "csv", "path": "shops.csv", "partition": {"scheme": "IID"}},
             clientGroups=[{"name": "clients", "replicas": 2}],
         ),
     )

@@ -45,7 +45,7 @@ def test_digest_model_and_figures_are_those_of_plainer_jobs(tmp_path):
     plain = fedjob.Job(
         rounds=3,
         model={"name": "mlp", "parameters": {"hiddenSizes": [8]}},
-        data={"name": "digits", "maxTrainSamples": 200},
+        data={"name": "digits", "maxTrainSamples": 400, "partition": {"scheme": "IID"}},
         training={"epochs": 2, "learningRateSchedule": schedule},
         evaluation={"modes": ["Clients"]},
         clients=1,
@@ -55,7 +55,8 @@ def test_digest_model_and_figures_are_those_of_plainer_jobs(tmp_path):
     first = job.run(dir=tmp_path / "first")
     assert first.digest == together.run(dir=tmp_path / "without").digest
 
-    plain.run(dir=tmp_path / "single")
+    first_of_two = [{"name": "clients", "replicas": 1, "maxReplicas": 2}]
+    plain.replace(clientGroups=first_of_two).run(dir=tmp_path / "single")
     single, _ = decode(next((tmp_path / "single").rglob("round-000003.safetensors")).read_bytes())
     alone = read_alone(state_of(tmp_path / "first"), 0)
     for name, array in single.items():

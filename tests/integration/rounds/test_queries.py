@@ -21,12 +21,14 @@ def write_job(root, per_pod=1, parameters=None, **spec):
     for name, columns in cohorts().items():
         write_table(root / f"{name}.csv", columns)
     place = {"replicas": per_pod, "clientsPerPod": per_pod}
+    data = {"name": "table", "parameters": {"ignore": ["ill"]}}
+    divided = data | {"partition": {"scheme": "IID"}} if per_pod > 1 else {}
     job = {
         "rounds": 5,
         "model": {"name": "none"},
         "strategy": {"name": "own_queries:Medians", "parameters": {"columns": ASKED, **(parameters or {})}},
-        "data": {"name": "table", "parameters": {"ignore": ["ill"]}},
-        "clientGroups": [{"name": name, **place, "data": {"path": f"{name}.csv"}} for name in SITES],
+        "data": data,
+        "clientGroups": [{"name": name, **place, "data": {"path": f"{name}.csv", **divided}} for name in SITES],
         "evaluation": {"modes": []},
     }
     return write_manifest(root, manifest("medians", **job | spec))

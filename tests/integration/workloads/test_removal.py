@@ -68,7 +68,7 @@ class ReducedProduct:
         return self.python("-m", "fedjob", *words, fails=fails)
 
     def manifest_of(self, workload):
-        groups = [{"name": "sites", "replicas": 2}]
+        groups = [{"name": "sites", "replicas": 2, "data": {"partition": {"scheme": "IID"}}}]
         return write_manifest(self.folder, manifest(workload, rounds=2, clientGroups=groups, **MODELS[workload]))
 
     def report_of(self, manifest_file):

@@ -8,7 +8,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 SMALLEST: dict[str, Any] = {
     "rounds": 3,
     "model": {"name": "mlp"},
-    "data": {"name": "digits"},
+    "data": {"name": "digits", "partition": {"scheme": "IID"}},
     "clientGroups": [{"name": "clients", "replicas": 5}],
 }
 

@@ -23,7 +23,7 @@ spec:
   data:
     name: digits                # built in: {", ".join(DATA_SETS)}
     # path: /data/mnist         # for data sets that are read from files
-    partition:                  # how to divide the data among the clients; by default each uses all the data it finds
+    partition:                  # how to divide the data among the clients; remove it if each has its own
       scheme: Dirichlet         # IID, Dirichlet, Shards, ByLabel, QuantitySkew, ByUser
       alpha: 0.5                # smaller values make the clients more different
     # maxTrainSamples: 1000

@@ -164,6 +164,8 @@ class ClientContext:
     """On a host (a process that runs many clients): the cache from which `load_data` takes this client's part."""
     process_checks: Results | None = field(default=None, repr=False, compare=False)
     """For a single client with ``training.vectorize``: the cached results of `once`."""
+    same_rows: str | None = field(default=None, repr=False, compare=False)
+    """The error of `load_data`, if other clients would get the same rows."""
 
     def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
         """Return the result of ``compute``, which runs only once for all clients that share a process."""
@@ -181,6 +183,8 @@ class ClientContext:
 
     def load_data(self) -> Dataset:
         """Read this client's part of the manifest's dataset; raise `DataError` if it cannot be used."""
+        if self.same_rows:
+            raise DataError(self.same_rows)
         data = self.data
         order = self.column_order
         if order and order.counts_classes and data.parameters.get("classes") is None:

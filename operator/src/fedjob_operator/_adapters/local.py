@@ -355,6 +355,7 @@ class LocalPods:
             model_file=_initial_model_file(job),
             model_digest=origin.digest if origin else None,
             as_host=True,
+            has_pods=False,
         )
         extra = {
             **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),

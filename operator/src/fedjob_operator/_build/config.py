@@ -15,6 +15,7 @@ from fedjob_operator._api.resolve import (
     runs_own_code,
     strategy_settings,
 )
+from fedjob_operator._api.same_rows import same_rows
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.names import SERVER_ROLE
@@ -47,7 +48,7 @@ from fedjob_protocol.config import (
 from fedjob_protocol.training import TrainingConfig
 
 
-def client_config(
+def client_config(  # noqa: PLR0913 - named options
     job: FederatedJob,
     *,
     role: PodRole,
@@ -56,6 +57,7 @@ def client_config(
     model_file: str | None = None,
     model_digest: str | None = None,
     as_host: bool = False,
+    has_pods: bool = True,
 ) -> ClientConfig:
     """Return the configuration of a client or the evaluator.
 
@@ -67,6 +69,7 @@ def client_config(
         model_file: Checkpoint of the initial model, or of the model that is served.
         model_digest: Digest of that checkpoint, if known.
         as_host: Configure the pod with this index, which with ``clientsPerPod`` holds further clients.
+        has_pods: Whether the groups' templates apply, as they do on a cluster.
 
     Raises:
         pydantic.ValidationError: The spec has values that no client accepts.
@@ -86,6 +89,7 @@ def client_config(
     is_member = group.external is not None and not is_evaluator
     starts_script = is_script(group.trainer) and not is_member
     training = training_of(spec, group)
+    overlap = same_rows(spec, group, has_pods=has_pods) if group.trainer and not is_evaluator else None
     return ClientConfig(
         job_uid=job.training_uid,
         job_name=job.metadata.name,
@@ -96,6 +100,7 @@ def client_config(
         seed=spec.seed,
         model=ModelConfig(name=spec.model.name, parameters=spec.model.parameters, exclude=spec.model.exclude),
         data=DataConfig(**{**dict(data), "partition": partition}),
+        same_rows=str(overlap) if overlap else None,
         trainer=group.trainer,
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
         args=group.args or (),

@@ -18,6 +18,7 @@ from fedjob_operator._api.resolve import (
     has_on_demand_pods,
     scripts_of,
 )
+from fedjob_operator._api.same_rows import same_rows_problems
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -53,6 +54,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
         *_host_problems(spec),
         *(Problem("spec.commonMetadata", message) for message in refused_keys(spec.common_metadata)),
         *unapprovable(spec, on_cluster=True),
+        *same_rows_problems(spec, has_pods=True),
     ]
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)
@@ -120,6 +122,7 @@ def local_problems(job: FederatedJob, strategies: Collection[str] = STRATEGIES.k
     origin = job.spec.model.init_from
     problems = [*builtin_problems(spec), *_unsupported(spec, strategies), *privacy_problems(spec, is_packed_later=True)]
     problems += unapprovable(spec, on_cluster=False)
+    problems += same_rows_problems(spec, has_pods=False)
     if origin is not None and origin.claim is not None:
         problems.append(Problem("spec.model.initFrom.claim", "is only for clusters; use file or federatedJob"))
     if spec.aggregator.storage.continue_from:

@@ -42,7 +42,7 @@ def a_job(*, group=None, name="mnist", images=None, **spec):
             "spec": {
                 "rounds": 2,
                 "model": {"name": "mlp"},
-                "data": {"name": "digits"},
+                "data": {"name": "digits", "partition": {"scheme": "IID"}},
                 "clientGroups": [{"name": "clients", "replicas": 3, **(group or {})}],
                 **spec,
             },

@@ -241,7 +241,7 @@ def test_unsupported_local_settings_are_rejected_in_one_line(fields, line):
         group(device="GPU"),
         group(gpus=1),
         group(gpus=2, device="GPU"),
-        group(data={"name": "npz", "path": "a.npz"}),
+        group(data={"name": "npz", "path": "a.npz", "partition": {"scheme": "IID"}}),
         {"data": {"name": "digits", "partition": {"scheme": "Shards", "shardsPerClient": 2}}},
         {"data": {"name": "digits", "partition": {"scheme": "ByLabel"}}},
         group(data={"partition": {"scheme": "QuantitySkew", "alpha": 1}}),

@@ -67,7 +67,7 @@ _OUTSIDE_DIGEST: Final = {
     *("job_uid", "job_name", "project", "role", "index", "name", "group", "clients", "hosts", "stateless"),
     *("seed", "epochs", "local_steps", "training", "group_training", "baseline", "newton", "algorithm"),
     *("model", "model_file", "model_digest", "model_url", "max_model_bytes", "columns", "class_names"),
-    *("trainer_path", "device", "startup_seconds"),
+    *("trainer_path", "device", "startup_seconds", "same_rows"),
 }
 """The fields that may change while a member keeps its state. Taking one out would void stored states."""
 
@@ -289,6 +289,7 @@ class TrainerLoader:
             state_folder=self.state_folder(config),
             shared_data=self._shared_data,
             process_checks=self._checks,
+            same_rows=config.same_rows,
         )
 
     def _make(
