@@ -81,14 +81,6 @@ WARNINGS: Final = {
             "layers](../training/personal-models.md)."
         ),
     },
-    "State": {
-        "StateNotKept": "A client has [state](../training/trainer.md), but no lasting folder for it.",
-        "StateNotStorable": "A client's state cannot be pickled or written.",
-        "StateLost": (
-            "A client has trained without its earlier state. `lostState` in the round log lists every such client and "
-            "round."
-        ),
-    },
     "Studies": {
         "SiteConfounds": (
             "A coefficient of a regression changes when each site gets its own intercept. To [adjust for the "
@@ -123,11 +115,6 @@ WARNINGS: Final = {
             "A round lacks a client's update, because [a download or upload failed](../operate/troubleshooting.md)."
         ),
         "EvaluationNotDelivered": "An evaluation is incomplete, because a download or upload failed.",
-        "SealedUpdateNotKept": (
-            "The job uses secure aggregation, but its clients have no [volumes for their "
-            "state](../operate/storage.md). If a pod is replaced while a sum is being completed, the job can fail "
-            "with `SealBroken`."
-        ),
         "VolumeTooSmall": (
             "`aggregator.storage.size`, or under secure aggregation `clientState.size`, is too small for the model. "
             "The message has the size that is needed, and stays if you expand the claim. "
@@ -165,6 +152,5 @@ def job_warnings() -> str:
         "them.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
-        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic`, `StateNotStorable`, `SharedFile`, the warnings about "
-        "scripts, and all warnings about a state that neither the manifest nor `Stateful` declares.",
+        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic`, `SharedFile`, and the warnings about scripts.",
     )

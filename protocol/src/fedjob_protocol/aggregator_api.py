@@ -336,10 +336,6 @@ class Notice(StrEnum):
     """The client's files are no longer those that its process began with."""
     SHARED_FILE = "SharedFile"
     """It has read a file that another client on its machine has written. A member never sends this."""
-    STATE_NOT_KEPT = "StateNotKept"
-    """It has state, and no folder that outlasts its pod or process."""
-    STATE_NOT_STORABLE = "StateNotStorable"
-    """It has state that cannot be written to its folder."""
     TRAINED_OUTSIDE_MODEL = "TrainedOutsideModel"
     """Its script trains parameters that the job's model lacks."""
     OTHER_WEIGHTS_EVALUATED = "OtherWeightsEvaluated"
@@ -375,6 +371,8 @@ class TrainingReport(Provenance):
     """The privacy budget for records that this client has spent in this job, including this training."""
     state_since: RoundNumber | None = Field(default=None, exclude_if=is_absent)
     """If the client keeps state: the round in which that began."""
+    state_rounds: tuple[RoundNumber, RoundNumber] | None = Field(default=None, exclude_if=is_absent)
+    """With `state_since`: the last round that had changed the state before this training, and after it."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The client's classes and base model. A record has them in `RoundRecord.meanings` instead."""
 
@@ -582,7 +580,7 @@ class RoundRecord(Answer):
     meanings: tuple[Witness, ...] | None = Field(default=None, exclude_if=is_absent)
     """The classes and bases of the contributors up to this round, which agree; equal ones are listed once."""
     lost_state: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
-    """Contributors that have trained without the state of their last contribution."""
+    """In logs of releases up to 0.5: contributors that have trained without the state of their last contribution."""
     seal: Sha256Digest | None = Field(default=None, exclude_if=is_absent)
     """With secure sums: digest of the parties and their inputs. Sites have it in their audit logs."""
     sums: NamedSums | None = Field(default=None, exclude_if=is_absent)

@@ -30,7 +30,7 @@ _HINTS: Final = (
         "script.context().data_path() returns."
     ),
     (
-        "On a cluster, clientState gives each client a volume, so that the script's state survives its pod. "
+        "On a cluster, each client gets a volume for the script's state; `clientState: {size: 5Gi}` sets its size. "
         "Allow three times the size of that state; with Adam, that is six times the size of the trained weights."
     ),
 )

@@ -119,4 +119,6 @@ async def execute(
             await pods.close()
     if job is None:
         raise FedjobError(f"{folder.job_file} was removed while the job was running")
+    for unmasked_update in folder.path.glob("clients/*/party-*/update*"):
+        unmasked_update.unlink()
     return job

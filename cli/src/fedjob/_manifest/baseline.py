@@ -8,7 +8,7 @@ from typing import Any, Final
 from fedjob._errors import ManifestError
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob_operator._api.resolve import federation_of, is_secure
+from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._validation.local_baseline import baseline_problems
 
 _SETTING: Final = "spec.training.localBaseline=true"
@@ -20,11 +20,6 @@ def with_baseline(document: dict[str, Any], *, is_wanted: bool | None) -> dict[s
     spec = check_document(changed).spec
     if problems := list(baseline_problems(spec)):
         raise ManifestError(problems)
-    # A draft enlarges the aggregator's volume for a large model. The sites' second models then need as much room.
-    storage = changed["spec"].get("aggregator", {}).get("storage", {})
-    has_large_model = storage.get("size", "1Gi") != "1Gi"
-    if is_wanted and has_large_model and not spec.client_state and not federation_of(spec):
-        changed["spec"]["clientState"] = {"persistent": True, "size": storage["size"]}
     return changed
 
 

@@ -54,6 +54,4 @@ def script_document(command: ScriptCommand, clients: dict[str, Any], *, evaluate
         "clientGroups": [group],
         "evaluation": {"modes": ["Clients"] if evaluates else []},
     }
-    if "external" not in group:
-        spec["clientState"] = {"persistent": True, "size": "1Gi"}
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}

@@ -48,7 +48,7 @@ from fedjob_protocol._steps.averaging import Averaging, as_algorithm
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
 from fedjob_protocol._survey.confounding import confounded
-from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec
+from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.strategies.strategy import Strategy
 
@@ -313,8 +313,11 @@ class Writer:
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
             "discrepancies": discrepancies or None,
-            "lost_state": self._states.lost(self._store.log, attempt.folded.values()) or None,
         }
+
+    def check_states(self, reports: Mapping[int, TrainingReport]) -> None:
+        """Raise `StateLostError` if a client has trained without its state."""
+        self._states.check(self._store.log, reports)
 
     def _check_rows(self, rows: int, changed: list[str]) -> None:
         """Refuse another number of rows than the survey found before round 1; ``changed`` names the suspected sites."""
@@ -326,6 +329,7 @@ class Writer:
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()
+        self.check_states(attempt.folded)
         # Raises if the clients' hashes of their classes or base model differ.
         meanings = agreed(self._store.manifest.pending, attempt.folded.values())
         checkpoint, warning_fields = self._next_checkpoint(attempt) if attempt.round else (None, {})

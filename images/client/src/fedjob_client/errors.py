@@ -57,6 +57,14 @@ class TrainerError(ClientError):
     reason = Reason.TRAINER_ERROR
 
 
+class StateError(TrainerError):
+    """A restart would lose a trainer's state. ``public`` says so without the names of attributes."""
+
+    def __init__(self, message: str, public: str) -> None:
+        super().__init__(message)
+        self.public = public
+
+
 class _MisuseError(TrainerError):
     """An algorithm breaks a rule of its interface. ``public`` says so without the details, which may tell of data."""
 
@@ -135,7 +143,7 @@ _LIBRARIES: Final = (*(sysconfig.get_paths()[name] for name in ("stdlib", "purel
 
 def public_message(error: BaseException) -> str | None:
     """Return what the server of a member may read of an error; ``None`` if it could quote the data."""
-    if isinstance(error, ColumnError | _MisuseError):
+    if isinstance(error, ColumnError | StateError | _MisuseError):
         return error.public
     return str(error) if isinstance(error, RefusedError) else None
 

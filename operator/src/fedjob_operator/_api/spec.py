@@ -299,7 +299,8 @@ class RetentionPolicy(Message):
     """Retention of the checkpoints."""
 
     when_deleted: WhenDeleted = WhenDeleted.RETAIN
-    """Retain or Delete the volume when the job is deleted; before round 1 it is always deleted. Default Retain."""
+    """Retain or Delete the volumes of aggregators and clients when the job is deleted; before round 1 they are always
+    deleted. Default Retain."""
 
 
 class Storage(Message):
@@ -423,8 +424,8 @@ class ClientState(Message):
     """The volumes for the state that clients keep between rounds."""
 
     persistent: Bool = True
-    """Give each client pod a PersistentVolumeClaim, which is deleted with the job. With false, state is lost with its
-    pod. Default true."""
+    """Give each client pod a PersistentVolumeClaim, which follows `aggregator.storage.retentionPolicy`. False
+    declares that the clients keep nothing, and the job fails if they do. Default true."""
     size: Quantity = "1Gi"
     """Size of each volume. Allow three times the size of the state of all clients in the pod. Default 1Gi."""
     storage_class_name: ObjectName | None = None
@@ -471,8 +472,8 @@ class FederatedJobSpec(Message):
     """Groups of similar clients. Groups and their order are immutable."""
     client_state: ClientState | None = None
     """Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
-    stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
-    Git, `training.localBaseline`, or a strategy with memory such as Scaffold."""
+    stay as they are. Default: volumes as large as the aggregator's, for a group with a `trainer` that is not
+    `stateless`, and with secure aggregation, `model.exclude`, `training.localBaseline` or a strategy with memory."""
     code: CodeSpec | None = None
     """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending, and code
     from Git until the job has `status.startTime`; then immutable. Default: trainers are in the images."""

@@ -70,6 +70,17 @@ def binding(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
     return reasons[0] if reasons else None
 
 
+def known_state(spec: FederatedJobSpec) -> str | None:
+    """Return what the manifest shows each client to keep; ``None`` if it shows nothing."""
+    kept = {
+        "personal layers": spec.model.exclude,
+        "a model of its own": spec.training.local_baseline,
+        "the strategy's arrays": traits(spec).keeps_memory,
+        "its input to a secure sum": is_secure(spec),
+    }
+    return next((name for name, is_kept in kept.items() if is_kept), None)
+
+
 def _may_have_own_files(group: ClientGroup) -> bool:
     """Return whether a group's template may give its pods different data, as a hostPath or a download does."""
     pod = as_object(as_object(group.template).get("spec"))

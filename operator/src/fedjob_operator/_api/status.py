@@ -805,9 +805,6 @@ class FederatedJobStatus(Answer):
     """The columns of the dataset `csv`; unset for other data."""
     secure_sum: SecureSum | None = None
     """The current sum of secure aggregation; unset without `privacy.secureAggregation`."""
-    keeps_sealed_updates: bool | None = Field(default=None, exclude_if=is_absent)
-    """With secure aggregation: true if clients get PersistentVolumeClaims unless `spec.clientState` says otherwise.
-    Fixed when the job is accepted, so that a new operator adds no claims to a running job."""
     privacy: PrivacyStatus | None = None
     """The budget of differential privacy; unset without it."""
     results: ResultsStatus | None = Field(default=None, exclude_if=is_absent)

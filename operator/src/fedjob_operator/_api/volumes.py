@@ -56,6 +56,8 @@ class VolumeRecord(Answer):
     """The lock of the job's requirements, which a continuing job has to keep."""
     late_indices: tuple[Index, ...] = ()
     """The clients that ``lateJoiners: Refuse`` has excluded, since they were not ready at the start."""
+    state_claims: tuple[Index, ...] = ()
+    """The client pods that have a claim for their state, without which no job continues."""
     privacy_digest: str | None = None
     """Digest of ``spec.privacy``. It is set only if the spec is too large to be recorded."""
     sites: tuple[Label, ...] | None = Field(default_factory=_default_sites, exclude_if=is_absent)

@@ -19,7 +19,6 @@ from fedjob_operator._build.names import (
 from fedjob_operator._core.state.client_state import STATE_VOLUME as STATE_VOLUME  # noqa: PLC0414 - a released name
 from fedjob_operator._core.state.client_state import has_state_claims
 from fedjob_operator._core.state.clients import client_group
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 STATE_CLAIM: Final[Document] = {
     "metadata": {"name": STATE_VOLUME},
@@ -40,28 +39,31 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
     spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
-    claim = owned(job, "v1", "PersistentVolumeClaim", claim_name(job, index), spec=spec)
-    if storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
+    return _claim(job, claim_name(job, index), spec, has_rounds=has_rounds)
+
+
+def _claim(job: FederatedJob, name: str, spec: Document, *, has_rounds: bool) -> Document:
+    claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=spec)
+    if job.spec.aggregator.storage.retention_policy.when_deleted is WhenDeleted.RETAIN and has_rounds:
         del claim["metadata"]["ownerReferences"]
     return claim
 
 
-def client_claims(job: FederatedJob, index: int) -> dict[str, Document]:
-    """Return the claims of a client, which are deleted with the job, by the name of the volume in pod templates.
+def client_claims(job: FederatedJob, index: int, *, has_rounds: bool = False) -> dict[str, Document]:
+    """Return the claims of a client, by the name of the volume in pod templates. They are retained like the model.
 
     They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder.
-    Differential privacy for records always needs that one, since a client keeps its spent budget there.
     """
-    has_state = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD)
+    group = client_group(job, index)
     claims = {}
-    state_templates = [_state_template(job)] if has_state else []
-    templates = [*state_templates, *client_group(job, index).volume_claim_templates]
+    state_templates = [_state_template(job)] if has_state_claims(job.spec, group) else []
+    templates = [*state_templates, *group.volume_claim_templates]
     for position, template in enumerate(templates, start=-len(state_templates)):  # the group's first has position 0
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
         name = client_claim_name(job, volume, index)
-        claim = owned(job, "v1", "PersistentVolumeClaim", name, spec=dict(as_object(template.get("spec"))))
+        claim = _claim(job, name, dict(as_object(template.get("spec"))), has_rounds=has_rounds)
         claims[volume] = merged({"metadata": extra}, claim)
     return claims
 
@@ -71,8 +73,7 @@ def _state_template(job: FederatedJob) -> Document:
     storage = job.spec.aggregator.storage
     size = state.size
     storage_class = state.storage_class_name or storage.storage_class_name
-    if job.spec.client_state is None and job.status.keeps_sealed_updates:
-        # Under secure aggregation, a client stores its update. That grows with the model, as the aggregator's data do.
+    if job.spec.client_state is None:  # a client's state grows with the model, as the aggregator's data do
         size = max(size, storage.size, key=lambda quantity: bytes_of(quantity) or 0)
     spec = {"resources": {"requests": {"storage": size}}, "storageClassName": storage_class}
     return merged(STATE_CLAIM, {"spec": spec})

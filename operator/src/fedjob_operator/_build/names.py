@@ -71,7 +71,12 @@ def client_claim_name(job: FederatedJob, volume: str, index: int) -> str:
     It has the name and the unique id of the job that began the training, so a restored job finds it again.
     """
     first_job = job.status.volume.job if job.status.volume else job.metadata.name
-    return f"{first_job}-{job.training_uid[:UID_CHARACTERS]}-{volume}-{index}"
+    return f"{claim_prefix(first_job, job.training_uid)}{volume}-{index}"
+
+
+def claim_prefix(first_job: str, training_uid: str) -> str:
+    """Return the beginning of the names of a training's claims."""
+    return f"{first_job}-{training_uid[:UID_CHARACTERS]}-"
 
 
 def service_name(job: FederatedJob) -> str:

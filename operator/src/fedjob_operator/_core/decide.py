@@ -58,7 +58,13 @@ from fedjob_operator._core.lifecycle.failures import (
     unusable_volume,
     waits_in_vain,
 )
-from fedjob_operator._core.lifecycle.finished import look_after, notify_members, wind_up, with_resume_hint
+from fedjob_operator._core.lifecycle.finished import (
+    delete_updates,
+    look_after,
+    notify_members,
+    wind_up,
+    with_resume_hint,
+)
 from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.lifecycle.spec_record import with_spec_record
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
@@ -155,6 +161,8 @@ def _decide_job(context: Context) -> Step:
     """Decide about a job whose pods this operator can call."""
     job = context.job
     platform = context.platform
+    if deleting := delete_updates(context):
+        return deleting
     if is_finished(job.status):
         # A cluster keeps serving the model and applies the time to live; a local run just ends.
         step = look_after(context) if platform.looks_after_finished else wind_up(context)

@@ -22,6 +22,8 @@ class Trait(Flag):
     """The pod starts once others release their resources."""
     PERMANENT = auto()
     """Waiting does not help."""
+    ENDS_JOB = auto()
+    """One client with it fails the job at once, even if the others are enough."""
     RAISED = auto()
     """The user's code or data failed. That may be temporary, so it counts as permanent only after some retries."""
     NAMES_CAUSE = auto()
@@ -582,8 +584,8 @@ class Reason(StrEnum):
     CANNOT_CONTINUE = (
         "CannotContinue",
         (
-            "The job has `storage.continueFrom` or was restored, but its PersistentVolumeClaim is missing, cannot be "
-            "identified, or was written with another spec."
+            "The job has `storage.continueFrom` or was restored, but a PersistentVolumeClaim of its aggregators or "
+            "clients is missing, cannot be identified, or was written with another spec."
         ),
         "Restore or name the claim as the message says, or create the job again with the spec of the earlier one.",
         Trait.BEFORE_PODS,
@@ -628,7 +630,31 @@ class Reason(StrEnum):
             "Number the classes from one list, or use the dataset `images`; give all sites the same base model. Then "
             "start a new job."
         ),
-        Trait.PERMANENT,
+        Trait.PERMANENT | Trait.ENDS_JOB,
+    )
+    STATE_LOST = (
+        "StateLost",
+        "A client lacks the state that its last training has left, or has an older copy. The round was not committed.",
+        (
+            "Restore the client's state directory or claim, and continue the job. Without it, start a new job with "
+            "`model.initFrom`."
+        ),
+        Trait.PERMANENT | Trait.ENDS_JOB,
+    )
+    STATE_NOT_KEPT = (
+        "StateNotKept",
+        "A client keeps state between rounds, but its pod has no volume for it.",
+        "Set `clientState.persistent` to true.",
+        Trait.ACTIONABLE | Trait.PERMANENT | Trait.ENDS_JOB | Trait.NAMES_CAUSE | Trait.REPORTED,
+    )
+    STATE_NOT_STORABLE = (
+        "StateNotStorable",
+        "A trainer keeps something that a restart would lose, such as a generator, or a global that its training uses.",
+        (
+            "Keep the state in `self`. List attributes on which no later round depends in the class's `transient`, or "
+            "inherit from `Stateful`."
+        ),
+        Trait.PERMANENT | Trait.ENDS_JOB,
     )
     COLLINEAR_COLUMNS = (
         "CollinearColumns",
@@ -719,6 +745,7 @@ BEFORE_PODS: Final = _having(Trait.BEFORE_PODS)
 ACTIONABLE: Final = _having(Trait.ACTIONABLE)
 NO_ROOM: Final = _having(Trait.NO_ROOM)
 PERMANENT: Final = _having(Trait.PERMANENT)
+ENDS_JOB: Final = _having(Trait.ENDS_JOB)
 RAISED: Final = _having(Trait.RAISED)
 NAMES_CAUSE: Final = _having(Trait.NAMES_CAUSE)
 NO_MODEL: Final = _having(Trait.NO_MODEL)

@@ -126,6 +126,8 @@ class Dismissal(Message):
     message: ShortText
     model: ModelOrigin | None = None
     """The final model, for members, which can predict with it."""
+    stays: bool = False
+    """True if a pod only deletes its unmasked update, and does not exit."""
 
 
 class TaskState(StrEnum):

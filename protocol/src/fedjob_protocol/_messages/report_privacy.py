@@ -17,8 +17,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
         "machine",
         "meaning",  # hashes of classes and frozen weights; if one row could change these, no noise would hide it
         "spending",
-        "state_since",  # with noise, only of a state that the manifest or the class declares
-        Notice.STATE_NOT_KEPT,
+        "state_since",  # with noise, of every client that may have a state
         "train_seconds",
     }
 )
@@ -26,12 +25,12 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
 TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
         "data_fingerprint",
+        "state_rounds",
         "unread",  # the names of settings that the trainer has ignored
         Notice.DATA_CHANGED,
         Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,
         Notice.SHARED_FILE,
-        Notice.STATE_NOT_STORABLE,
         *SCRIPT_WARNINGS,  # without `replaced`, which would tell more about the site's figures
     }
 )

@@ -443,8 +443,9 @@ _TRAINING: Final = OutputGroup[JobAtSite](
             content=(
                 "The client sends the update, the number of examples, and metrics. With a listed algorithm, it "
                 "sends the values that `fedjob-client check` names. It also sends the round in which your [stored "
-                "state](../training/trainer.md) began, the names of settings that the trainer did not read, and "
-                "fixed words for [warnings](../reference/warnings.md) or for a loss that is not finite. A script's "
+                "state](../training/trainer.md) began and last changed, the names of settings that the trainer did "
+                "not read, and fixed words for [warnings](../reference/warnings.md) or for a loss that is not finite. "
+                "A script's "
                 "client thus tells whether it has computed a constant tensor, such as the weights of classes, with "
                 "other values than the initial model has. Without secure aggregation it names up to three such "
                 "tensors. It sends neither their values nor a hash."

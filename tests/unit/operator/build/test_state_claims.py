@@ -4,19 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob._cluster.code.state import declares_state
 from fedjob_operator._adapters.kube.hold_ups import unprovisioned
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
 from fedjob_operator._build.pods import build_pod
-from fedjob_operator._core.lifecycle.acceptance import as_accepted
-from fedjob_operator._core.state.client_state import state_warnings
-from fedjob_operator._core.state.context import Platform
+from fedjob_operator._validation.stateless import stateless_problems
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
-from fedjob_protocol.aggregator_api import RoundRecord
 from tests.unit.operator.build.test_pods import ALL, CLIENT, SETTINGS, a_job, container_of, environment
 
 PERSONAL = {"model": {"name": "mlp", "exclude": ["w2"]}}
+OWN = {"group": {"trainer": "net:Net"}}
 
 
 def mounts(pod):
@@ -26,7 +23,10 @@ def mounts(pod):
 @pytest.mark.parametrize(
     "spec",
     [
+        OWN,
+        {"group": {"trainer": "train.py"}, "clientPods": "PerRound"},
         PERSONAL,
+        PERSONAL | {"aggregator": {"storage": {"claimName": "a"}}},
         PERSONAL | {"clientPods": "PerRound"},
         {"strategy": {"name": "Scaffold"}},
         {"clientState": {"persistent": True}},
@@ -46,7 +46,7 @@ def test_a_job_with_state_has_its_state_folder_on_a_claim(spec):
 
 @pytest.mark.parametrize(
     "spec",
-    [{}, PERSONAL | {"clientState": {"persistent": False}}, PERSONAL | {"aggregator": {"storage": {"claimName": "a"}}}],
+    [{}, OWN | {"clientState": {"persistent": False}}, {"group": {"trainer": "net:Net", "stateless": True}}],
 )
 def test_a_client_without_a_claim_is_told_so(spec):
     assert client_claims(a_job(**spec), 1) == {}
@@ -80,69 +80,51 @@ def test_a_claim_without_a_class_says_that_nothing_provisions_it():
 
 
 SECURE = {"privacy": {"secureAggregation": {}}}
-IMAGES = Images(client="client:1", aggregator="aggregator:1")
-
-
-def accepted(**spec):
-    return as_accepted(a_job(**SECURE, **spec), Platform(images=IMAGES))
-
-
-def warnings(job):
-    return dict(state_warnings(job, RoundRecord.model_construct(round=1, contributors=())))
 
 
 @pytest.mark.parametrize("group", [{}, {"replicas": 12, "clientsPerPod": 4}], ids=["single", "hosts"])
-def test_a_new_job_with_secure_aggregation_keeps_sealed_updates_on_claims(group):
-    job = accepted(group=group)
-    pod = build_pod(job, replace(CLIENT, index=0), SETTINGS)
+def test_a_job_with_secure_aggregation_keeps_sealed_updates_on_claims(group):
+    pod = build_pod(a_job(**SECURE, group=group), replace(CLIENT, index=0), SETTINGS)
     assert mounts(pod)[STATE_VOLUME] == environment(pod)["FEDJOB_STATE_DIR"]
-    assert warnings(job) == {}
 
 
-@pytest.mark.parametrize(("models", "updates"), [("100Mi", "1Gi"), ("20Gi", "20Gi")])
-def test_the_claim_of_a_party_grows_with_that_of_the_aggregator(models, updates):
-    claim = client_claims(accepted(aggregator={"storage": {"size": models}}), 1)[STATE_VOLUME]
-    assert claim["spec"]["resources"]["requests"]["storage"] == updates
+@pytest.mark.parametrize(("models", "states"), [("100Mi", "1Gi"), ("20Gi", "20Gi")])
+def test_the_default_claim_grows_with_that_of_the_aggregator(models, states):
+    claim = client_claims(a_job(**OWN, aggregator={"storage": {"size": models}}), 1)[STATE_VOLUME]
+    assert claim["spec"]["resources"]["requests"]["storage"] == states
 
 
 @pytest.mark.parametrize(
-    ("spec", "remedy"),
-    [
-        ({"clientState": {"persistent": False}}, "spec.clientState.persistent"),
-        ({"images": IMAGES}, "spec.clientState.persistent"),
-        ({"aggregator": {"storage": {"claimName": "a"}}}, "storageClassName"),
-    ],
-    ids=["opted out", "accepted by an older operator", "no StorageClass"],
+    ("policy", "has_rounds", "is_owned"), [("Retain", True, False), ("Retain", False, True), ("Delete", True, True)]
 )
-def test_parties_without_claims_are_warned_about(spec, remedy):
-    job = accepted(**spec)
-    assert client_claims(job, 1) == {}
-    assert remedy in warnings(job)["SealedUpdateNotKept"]
+def test_the_claims_of_a_client_are_retained_like_the_model(policy, has_rounds, is_owned):
+    group = {"trainer": "net:Net", "volumeClaimTemplates": [{"metadata": {"name": "cache"}}]}
+    job = a_job(group=group, aggregator={"storage": {"retentionPolicy": {"whenDeleted": policy}}})
+    claims = client_claims(job, 1, has_rounds=has_rounds).values()
+    assert ["ownerReferences" in claim["metadata"] for claim in claims] == [is_owned, is_owned]
 
 
-def test_there_is_no_warning_if_the_state_folder_lasts_anyway():
-    home = {"spec": {"volumes": [{"name": "home", "persistentVolumeClaim": {"claimName": "a"}}]}}
-    for group in ({"template": home}, {"volumeClaimTemplates": [{"metadata": {"name": STATE_VOLUME}}]}):
-        assert warnings(accepted(group=group, clientState={"persistent": False})) == {}
-    assert warnings(a_job(**SECURE)) == {}, "a local run"
+@pytest.mark.parametrize(
+    ("spec", "kept"),
+    [(PERSONAL, "personal layers"), ({"strategy": {"name": "Scaffold"}}, "arrays"), (SECURE, "secure sum")],
+)
+def test_a_known_state_without_a_volume_is_refused(spec, kept):
+    (problem,) = stateless_problems(a_job(**spec, clientState={"persistent": False}).spec)
+    assert "spec.clientState.persistent" in str(problem)
+    assert kept in str(problem)
+    own_volume = {"volumeClaimTemplates": [{"metadata": {"name": STATE_VOLUME}}]}
+    assert not [*stateless_problems(a_job(**spec, clientState={"persistent": False}, group=own_volume).spec)]
+
+
+def test_a_job_that_release_0_5_accepted_without_claims_gets_them_with_its_new_pods():
+    document = a_job(**OWN).model_dump(mode="json", by_alias=True)
+    reasons = ["StateNotKept", "StateNotStorable", "StateLost"]
+    warnings = [{"reason": reason, "round": 1, "message": "at risk"} for reason in reasons]
+    document["status"] |= {"keepsSealedUpdates": False, "warnings": warnings}
+    job = FederatedJob.model_validate(document)
+    assert [warning.reason for warning in job.status.warnings] == reasons
+    assert STATE_VOLUME in client_claims(job, 1)
 
 
 def test_all_pods_have_one_hash_seed():
     assert {environment(build_pod(a_job(), action, SETTINGS))["PYTHONHASHSEED"] for action in ALL} == {"0"}
-
-
-@pytest.mark.parametrize(
-    ("bases", "result", "expected"),
-    [
-        ("trainer.Stateful", "{'a': 1}", True),
-        ("Keeps", "self.kept", True),
-        ("Keeps", "{}", False),
-        ("", "{'a': 1}", False),
-    ],
-)
-def test_submit_sees_a_stateful_trainer_in_its_source(bases, result, expected):
-    base = "from fedjob_client.trainer import Stateful as Keeps\n"
-    base += f"class Base({bases}):\n def state_dict(self): return {result}"
-    files = {"base.py": base.encode(), "net.py": b"class Net(base.Base): pass\nclass Other: pass", "bad.py": b"("}
-    assert declares_state(files, ["net:Net"]) is expected
-    assert not declares_state(files, ["net:Other"])

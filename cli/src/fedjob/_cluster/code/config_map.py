@@ -39,8 +39,6 @@ class Archive:
     files: list[str]
     fields: Document
     """Fields of ``spec.code``."""
-    has_state: bool = False
-    """A trainer in it keeps state between rounds, so its clients need volumes."""
 
     def name_in(self, job: Document) -> None:
         """Make the document of a job refer to a new ConfigMap for this code."""
@@ -48,8 +46,6 @@ class Archive:
         metadata = job["metadata"]
         name = f"{metadata['name']}-code-{digest.removeprefix('sha256:')[:12]}-{secrets.token_hex(3)}"
         job["spec"]["code"] = {**self.fields, "configMap": name, "digest": digest}
-        if self.has_state:
-            job["spec"].setdefault("clientState", {"persistent": True})
         metadata["annotations"][FILES_ANNOTATION] = "\n".join(self.files)
 
 

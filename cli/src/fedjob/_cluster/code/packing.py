@@ -24,9 +24,7 @@ from fedjob._cluster.code.images import (
     stock_name,
 )
 from fedjob._cluster.code.libraries import image_recipe, library_advice, unlisted
-from fedjob._cluster.code.script_reading import script_use
 from fedjob._cluster.code.selection import Selection, module_paths
-from fedjob._cluster.code.state import declares_state
 from fedjob._cluster.code.tracked import tracked_files
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
@@ -39,7 +37,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.script_commands import ScriptCommand
-from fedjob_protocol._registry.references import is_script, module_of
+from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, digest_of, pack
 from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol._user_code.requirements import Required
@@ -143,8 +141,7 @@ def archive_for(
 
     groups = list(dict.fromkeys(trainer.group for trainer in recipients.trainers))
     fields = _code_fields(job, recipients, groups, has_torch=has_torch)
-    has_state = job.spec.client_state is None and _keeps_state(job, groups, needed, code)
-    return Archive(content, sorted(sent.files), fields, has_state)
+    return Archive(content, sorted(sent.files), fields)
 
 
 def _recipients(
@@ -201,21 +198,6 @@ def _wants_torch(stated: CodeSpec, requirements: Iterable[Required]) -> bool:
     modules = {required.name.replace("-", "_") for required in requirements}
     builds_on_torch = any(module in _ON_TORCH or module.startswith("torch") for module in modules)
     return builds_on_torch or (stated.torch and not stated.config_map)
-
-
-def _keeps_state(job: FederatedJob, groups: list[str], selection: Selection, code: Code) -> bool:
-    """Return whether the code that some groups' pods get declares a state, and tell the user if so."""
-    names = [group.trainer or "" for group in job.spec.client_groups if group.name in groups and not group.external]
-    effect = "so each client gets a volume claim; spec.clientState changes that"
-    if declares_state(selection.files, names):
-        inform(f"the trainer is Stateful, {effect}")
-        return True
-    scripts = [name for name in names if is_script(name) and name in selection.files]
-    with file_errors(code.folder):
-        keeps_state = any(script_use(code, script).keeps_state for script in scripts)
-    if keeps_state:
-        inform(f"the script keeps state, {effect}")
-    return keeps_state
 
 
 def sendable_to_sites(job: FederatedJob, code: Code) -> list[str]:

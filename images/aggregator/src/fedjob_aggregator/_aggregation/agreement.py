@@ -7,6 +7,7 @@ A *witness* is such a signature together with the first client that sent it.
 
 from collections.abc import Iterable
 
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.model_signature import Meaning, Witness, disagreement, witnesses
 from fedjob_protocol._schemas.study_result import site_level
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
@@ -15,6 +16,8 @@ from fedjob_protocol.algorithms import AlgorithmError
 
 class DisagreementError(AlgorithmError):
     """The mean of the updates would be wrong. The operator puts the names of the sites into the message."""
+
+    reason = Reason.CLIENTS_DISAGREE
 
 
 def agreed(last: RoundRecord | None, contributors: Iterable[Contribution]) -> tuple[Witness, ...] | None:

@@ -215,6 +215,7 @@ def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
         report = await read_message(request, ReadyWithReports, limit=MAX_READY_BYTES + num_reports * MAX_ENTRY_BYTES)
         if report.ready.party != client_of(request):
             raise Refusal(ErrorCode.FORBIDDEN, f"the report is that of party {report.ready.party}")
+        await service.check_states(round_of(request), report)
         service.report_ready(round_of(request), report)
         return answer(Status(status="ready"))
 

@@ -11,6 +11,7 @@ import logging
 import time
 from collections.abc import Callable
 from datetime import datetime
+from functools import partial
 from typing import Any, Final, assert_never
 
 from fedjob_aggregator._aggregation.agreement import DisagreementError
@@ -63,11 +64,13 @@ from fedjob_aggregator._rounds.views import committed_view, current_view, overvi
 from fedjob_aggregator._service.queries import QueryDesk
 from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_aggregator._storage.staging import Sink
+from fedjob_aggregator._storage.state_history import StateLostError
 from fedjob_aggregator._uploads.reception import Incoming, RequestBody, UploadHeaders, UploadReceiver
 from fedjob_aggregator._writer import Writer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.partial_sums import SumReceipt
+from fedjob_protocol._messages.party_api import ReadyWithReports
 from fedjob_protocol._privacy.credentials import reach_of
 from fedjob_protocol._privacy.identities import is_signed
 from fedjob_protocol._privacy.secure_api import ReadyReport, Seeds
@@ -397,6 +400,15 @@ class RoundService:
             raise Refusal(ErrorCode.BAD_REQUEST, f"the signature of party {report.ready.party} is not valid")
         self._apply(OfferReady(round=round_number, report=report, now=time.monotonic()))
 
+    async def check_states(self, round_number: int, report: ReadyWithReports) -> None:
+        """Fail a party that has lost its state before the seal, so that the round can be repeated with that state."""
+        try:
+            await self._writer.perform(partial(self._writer.check_states, report.reports or {}))
+        except StateLostError as error:
+            task = report.model_dump(include={"job_uid", "term", "boot_id"})
+            failure = FailureReport(**task, attempt=report.ready.attempt, reason=Reason.STATE_LOST, message=str(error))
+            self.report_failure(round_number, error.clients[0], failure)
+
     async def upload_masked(self, round_number: int, party: int, headers: UploadHeaders, body: RequestBody) -> None:
         """Receive and add the masked input of a party.
 
@@ -639,7 +651,7 @@ class RoundService:
             message = str(error) if definitive else f"cannot write the checkpoint of round {attempt.round}: {error}"
             self._metrics.commits_failed.inc()
             attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
-            reason = Reason.CLIENTS_DISAGREE if isinstance(error, DisagreementError) else Reason.STRATEGY_FAILED
+            reason = error.reason if isinstance(error, DisagreementError | StateLostError) else Reason.STRATEGY_FAILED
             self._apply(CommitFailed(**attempt_id, message=message, is_definitive=definitive, reason=reason))
             return
         await self._acknowledged()

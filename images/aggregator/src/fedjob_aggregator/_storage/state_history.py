@@ -1,38 +1,62 @@
 """Find the clients that have lost their state. A new process cannot know that, but the round log does.
 
 A trainer may keep state between rounds, such as its optimizer's. With each update, its client reports since which round
-it has that state (``stateSince``). A change of that number shows a loss, about which the operator warns.
+it has that state, and which rounds have changed it last. The first shows a loss, and the others an old backup.
 """
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 
 from fedjob_aggregator._storage.round_log import RoundLogFile
-from fedjob_protocol.aggregator_api import Contribution, RoundRecord
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._schemas.study_result import site_level
+from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.algorithms import AlgorithmError
+
+
+class StateLostError(AlgorithmError):
+    """Some clients have trained without their state. The operator puts their names into the message."""
+
+    reason = Reason.STATE_LOST
+
+    def __init__(self, clients: list[int]) -> None:
+        names = shortened([site_level(client) for client in clients], 3)
+        remedy = "restore its state directory or claim, or start a new job from the last model with model.initFrom"
+        super().__init__(f"{names} lacks the state that its last training has left; {remedy}")
+        self.clients = clients
 
 
 class StateHistory:
-    """The last ``stateSince`` of each client. It reads each line of the log once."""
+    """The state of each client at its last contribution. It reads each line of the log once."""
 
     def __init__(self) -> None:
-        self._since: dict[int, int] = {}
+        self._last: dict[int, tuple[int, int]] = {}
+        """The round in which the state began, and the last that changed it."""
         self._next_round = 0
 
-    def lost(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> tuple[int, ...]:
-        """Return the contributors of the next round whose state is not the one that they had in their last."""
+    def check(self, log: RoundLogFile, reports: Mapping[int, TrainingReport]) -> None:
+        """Raise `StateLostError` unless the trainings of the next round have continued their clients' states."""
         if self._next_round > log.last_round + 1:  # as a standby, this aggregator has removed rounds from its log
-            self._since = {}
+            self._last = {}
             self._next_round = 0
         # Until a client has reported a state, lines without one need no parsing. In most jobs, that is all of them.
-        for record in log.records(self._next_round, lambda line: bool(self._since) or b'"stateSince"' in line):
-            self._note(record)
-            self._next_round = record.round + 1
+        for record in log.records(self._next_round, lambda line: bool(self._last) or b'"stateSince"' in line):
+            for item in record.contributors:
+                self._note(item.client, item)
         self._next_round = log.last_round + 1
-        had_state = (item for item in contributors if item.client in self._since)
-        return tuple(sorted(item.client for item in had_state if item.state_since != self._since[item.client]))
+        if lost := sorted(client for client, report in reports.items() if self._has_lost(client, report)):
+            raise StateLostError(lost)
 
-    def _note(self, record: RoundRecord) -> None:
-        for item in record.contributors:
-            if item.state_since is None:
-                self._since.pop(item.client, None)
-            else:
-                self._since[item.client] = item.state_since
+    def _note(self, client: int, report: TrainingReport) -> None:
+        _found, left = report.state_rounds or (0, 0)
+        if report.state_since is None:
+            self._last.pop(client, None)
+        else:
+            self._last[client] = report.state_since, left
+
+    def _has_lost(self, client: int, report: TrainingReport) -> bool:
+        if client not in self._last:
+            return False
+        since, changed = self._last[client]
+        found, _left = report.state_rounds or (0, 0)
+        return report.state_since != since or found < changed

@@ -18,7 +18,7 @@ import numpy as np
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import own_modules
-from fedjob_client._lifecycle.module_state import digests_of
+from fedjob_client._lifecycle.module_state import watching_globals
 from fedjob_client._training.baseline_files import LoneModel, LoneModels
 from fedjob_client._training.copies import lent
 from fedjob_client._training.model_files import LoadedModel
@@ -36,7 +36,6 @@ from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.seeds import init_seed
-from fedjob_protocol._packages import is_our_module
 
 WATCHED_ROUNDS: Final = 2
 """The number of rounds in which the trainer's global variables are checked for changes.
@@ -76,9 +75,11 @@ def train_alone(
     except (Exception, SystemExit) as error:
         if not job.config.keeps_comparison:  # otherwise it stays at the site, and the job must not learn of a failure
             raise
-        failure = _failure(number, error)
-        with suppress(DataError):  # the comparison then shows that rounds are missing
-            models.store(number, failure)
+        if isinstance(error, DataError):  # the next round tries again; the comparison shows that this one is missing
+            _log.warning("round %d: the training alone is skipped: %s", number, error)
+            return
+        with suppress(DataError):
+            models.store(number, _failure(number, error))
 
 
 def _train_and_store(
@@ -105,7 +106,7 @@ def _train_and_store(
             train = partial(_trained, after, config)
             after = job.call_alone(train, step=(number, 0), columns=task.columns, preparation=base.preparation)
             _log.info("round %d: trained alone in %.2f s", number, time.perf_counter() - began)
-    except (Cancelled, GpuFailedError, _SharedStateError):
+    except (Cancelled, GpuFailedError, _SharedStateError, DataError):  # a disk may work again in the next attempt
         raise
     except Exception as error:  # noqa: BLE001 - a trainer may raise anything
         after = _failure(number, error)
@@ -155,10 +156,9 @@ def _unchanged_globals(job: Loaded, *, is_watched: bool) -> Iterator[None]:
     Caches raise no false alarm: the federated training has come first, and has filled them.
     """
     modules = own_modules(job.config) if is_watched and job.config.trainer else []
-    modules = [module for module in modules if not is_our_module(module.__name__)]
-    before = digests_of(modules)
-    yield
-    if changed := [name for name, digest in digests_of(modules).items() if digest != before.get(name)]:
+    with watching_globals(modules) as training:
+        yield
+    if changed := training.changed:
         raise _SharedStateError(
             f"training.localBaseline: train changes {shortened(changed, 3)}, which the federated model and the one "
             "trained alone would share; keep that in self, or remove the setting"

@@ -35,9 +35,6 @@ def check_script_restart(job: Loaded, base: Params, training: TrainingConfig) ->
     if source := privacy_source():
         _tell(f"not checked, since {source} adds secret noise, which differs in every run")
         return {"restart": "Unknown"}
-    if job.keeper.problem:
-        _tell("not checked, since the state cannot be stored")
-        return {"restart": "Unknown"}
     train = partial(job.call, job.config.index, partial(_digests, base, training), step=(ROUNDS[0], 0))
     _tell("training two more rounds, and repeating them in a new process")
     undisturbed = train()

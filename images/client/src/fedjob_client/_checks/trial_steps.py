@@ -26,7 +26,7 @@ from fedjob_client._differential.support import check_settings, loop_for
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.model_signature import check_adapter
-from fedjob_client._lifecycle.module_state import digests_of
+from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals, watching_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
@@ -46,7 +46,6 @@ from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import EvalConfig, Params, Stateful, TrainConfig
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.trial import TrialOptions
-from fedjob_protocol._packages import is_our_module
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import StrategySettings
@@ -129,10 +128,8 @@ def _call_trainer(
     """Return the initial model, and the digest of an update."""
     index = job.config.index
     base = job.call(index, partial(_init, results), step=(0, 0))
-    modules = [module for module in own_modules(job.config) if not is_our_module(module.__name__)]
-    before = digests_of(modules)
-    delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
-    changed = [name for name, digest in digests_of(modules).items() if digest != before.get(name)]
+    with watching_globals(own_modules(job.config)) as first:
+        delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     if idle := idle_gpus(job.config, job.trainer):
         results["idle_gpus"] = idle
         print(f"gpus: this client {idle}")
@@ -146,58 +143,37 @@ def _call_trainer(
     is_quick_to_repeat = results["seconds"] <= MAX_REPEATED_SECONDS
     if script:
         results |= check_script(job, base, delta, training, options)
-    elif warning := _check_restart(job, base, training, changed_globals=changed if is_quick_to_repeat else []):
-        results["warning"] = warning
+    elif not privacy_source():  # with secret noise, a repetition would differ anyway
+        _check_restart(job, base, training, watches_globals=bool(first.changed) and is_quick_to_repeat)
     return base, _update_digest(delta, results["examples"])
 
 
-def _check_restart(job: Loaded, base: Params, training: TrainingConfig, changed_globals: list[str]) -> str | None:
-    """Refuse a ``state_dict`` from which a new trainer continues differently; return a warning if globals may do that.
-
-    A job would notice neither. A changed global alone proves nothing: it may be a cache.
-    """
+def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watches_globals: bool) -> None:
+    """Refuse a state in globals, and a ``state_dict`` from which a new trainer continues differently."""
 
     def second_update(job: Loaded) -> str:
         params = {name: array.copy() for name, array in base.items()}
         update = trained(job.trainer, params, TrainConfig(**dict(training), round=2))
         return _update_digest(delta_of(update, base), update.num_examples)
 
+    def watched() -> WatchedTraining:
+        with watching_globals(own_modules(job.config)) as second:
+            second.digest = call()
+        return second
+
     def restarted() -> str:
         job.discard_trainer()
         return call()
 
+    call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=job.preparation)
     is_stateful = isinstance(job.inner, Stateful)
-    if not is_stateful and not changed_globals:
-        return None
-    if job.keeper.problem or privacy_source():  # no stored state, or secret noise: a repetition would differ anyway
-        return None
-    preparation = job.preparation
-    call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=preparation)
-    try:
-        without_restart = call()
-        after_restart = restarted()
-    except Exception:
-        if is_stateful:
-            raise
-        return None  # the check for leaks explains a second training that fails
-    if without_restart == after_restart:
-        return None
-    if is_stateful and after_restart == restarted():  # otherwise no training is reproducible
+    if is_stateful and call() != (after_restart := restarted()) and after_restart == restarted():
         raise SettingsError(
             "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
             "restart would change the model; add all that a training changes, such as generators and schedulers"
         )
-    has_secret_noise = bool(job.config.privacy and job.config.privacy.differential)
-    if not changed_globals or has_secret_noise:
-        return None
-    finding = f"changes {shortened(changed_globals, MAX_LISTED)}, and gives another update when it is repeated"
-    if job.config.stateless:
-        effect = "so the model would depend on the workers"
-        raise SettingsError(f"stateless: a training {finding}, {effect}; remove `stateless` from the group")
-    return (
-        f"a training {finding}; "
-        "a restart loses globals and class attributes, so keep state in self, and draw random numbers from config.seed"
-    )
+    if watches_globals and not differential(job.config.privacy, PrivacyUnit.RECORD):  # that has a loop of its own
+        check_globals(watched(), watched)
 
 
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
@@ -263,13 +239,11 @@ def _check_state(results: dict[str, Any], job: Loaded) -> None:
     """Show what the client stores. A job might call ``load_state_dict`` only after a crash, so call it here."""
     state = job.keeper.summary()
     trainer: object = job.inner
-    if state.problem:
-        print(f"state: cannot be stored: {state.problem}; inherit from Stateful to name what the trainer keeps")
-    elif state.names:
+    if state.names:
         if isinstance(trainer, Stateful):
-            trainer.load_state_dict(loads(dumps(dict(trainer.state_dict()), None)))
+            trainer.load_state_dict(loads(dumps(dict(trainer.state_dict()))))
         results["state"] = [*state.names]
-        print(f"state: keeps {shortened(state.names, MAX_LISTED)}; on a cluster, spec.clientState stores it")
+        print(f"state: keeps {shortened(state.names, MAX_LISTED)}")
 
 
 def _evaluate(

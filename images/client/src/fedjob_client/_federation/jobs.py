@@ -97,7 +97,7 @@ class SiteJobs:
         return review
 
     def tidy(self, jobs: Sequence[JobNotice], running: Collection[str]) -> None:
-        """Delete the unmasked updates of complete jobs, and the folders of old jobs that were neither read nor run."""
+        """Delete the unmasked updates of ended jobs, and the folders of old jobs that were neither read nor run."""
         states = {job.uid: job.state for job in jobs}
         never_run = []
         for folder in self._folder.jobs.glob("*/"):
@@ -109,13 +109,12 @@ class SiteJobs:
             if uid in running:
                 continue
             if state in ENDED:
-                # A failed job may be continued. Its unfinished secure sum then needs the very same update again.
-                self._close(folder, keeps_update=state is JobState.FAILED)
+                self._close(folder)
                 self._tidied[uid] = state
             elif state is None:  # the hub does not list it
                 is_abandoned = folder.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp()
                 if is_abandoned:
-                    self._close(folder, keeps_update=False)
+                    self._close(folder)
                 has_run = any(folder.glob(f"{LOG_FILE}*"))
                 if not has_run:
                     never_run.append(folder)
@@ -126,10 +125,10 @@ class SiteJobs:
             if not self._desk.was_read(folder.name):
                 shutil.rmtree(folder)
 
-    def _close(self, job: Path, *, keeps_update: bool) -> None:
-        """Delete the mandate in a job's folder, and unless it is kept, the job's last unmasked update."""
+    def _close(self, job: Path) -> None:
+        """Delete the mandate in a job's folder, and the job's last unmasked update."""
         mandate = read_record(job / MANDATE_FILE, Mandate)
-        if mandate and (mandate.project or not keeps_update):  # a project's job is never continued
+        if mandate:
             for file in self._folder.state_dir.glob(f"{state_name(mandate.analysis.config)}/{UPDATE_FILE}*"):
                 file.unlink(missing_ok=True)
         (job / MANDATE_FILE).unlink(missing_ok=True)

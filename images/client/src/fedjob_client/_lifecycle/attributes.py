@@ -71,13 +71,18 @@ def seeds_each_training(trainer: Any) -> bool:
 
 
 def attributes_of(trainer: Any) -> Attributes:
-    """Return the attributes of a trainer. Those of a `TorchTrainer`'s layers count as its own."""
+    """Return the attributes that are not ``transient``. Those of a `TorchTrainer`'s layers count as its own."""
     values = dict(getattr(trainer, "__dict__", {}))
     if slots := _slots(trainer):
         values |= {name: getattr(trainer, name) for name in slots if hasattr(trainer, name)}
     if is_torch_trainer(trainer):
-        return _with_layers(trainer, values)
-    return Attributes(values=values, named={"self": trainer})
+        attributes = _with_layers(trainer, values)
+    else:
+        attributes = Attributes(values=values, named={"self": trainer})
+    transient = getattr(type(trainer), "transient", ())
+    for name in [transient] if isinstance(transient, str) else transient:
+        attributes.values.pop(name, None)
+    return attributes
 
 
 def _with_layers(trainer: Any, values: dict[str, Any]) -> Attributes:

@@ -11,13 +11,17 @@ file refers to an object by its position there. So the order of the walk must no
 
 import copyreg
 import marshal
+import queue
+import socket
+import sqlite3
 import sys
 import threading
 import weakref
 from collections.abc import Callable, Iterable
+from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from io import BytesIO
+from io import BufferedWriter, BytesIO, TextIOWrapper
 from types import FunctionType, ModuleType
 from typing import Any, Final, TypeAlias
 from zipfile import ZipFile
@@ -36,6 +40,8 @@ from fedjob_protocol.config import DataConfig, PartitionConfig
 ATOMS: Final = frozenset({type(None), bool, int, float, complex, str, bytes})
 """The types that are hashed by value, and refer to nothing else."""
 WITHOUT_STATE: Final = (ClientContext, ModuleType, type, weakref.ref, type(threading.Lock()), type(threading.RLock()))
+HANDLES: Final = (socket.socket, sqlite3.Connection, Executor, threading.Thread, threading.local, queue.SimpleQueue)
+"""Objects that cannot be pickled, and that a constructor opens again without a loss."""
 CALLBACKS: Final = ("on_epoch", "check_cancelled")
 
 IsShared: TypeAlias = Callable[[str, int, Any], bool]
@@ -199,6 +205,8 @@ class Snapshot:
                 return tuple(self._names.get(id(value), value) for value in captured)
         if isinstance(item, WITHOUT_STATE):
             return getattr(item, "__qualname__", "")
+        if isinstance(item, HANDLES) or _is_output(item):
+            return ""
         return None
 
     def _dataset_digest(self, dataset: Dataset) -> object:
@@ -218,6 +226,11 @@ def is_array(item: Any) -> bool:
     if torch is None or type(item) not in (torch.Tensor, torch.nn.Parameter):
         return False
     return item.layout == torch.strided and not (item.is_quantized or item.is_meta or item.is_nested)
+
+
+def _is_output(item: Any) -> bool:
+    """Return whether an object is a file that is only written, such as a log. One that is read has a position."""
+    return isinstance(item, BufferedWriter | TextIOWrapper) and (item.closed or not item.readable())
 
 
 def bytes_of(item: Any) -> int:

@@ -8,22 +8,22 @@ its trainer::
         ...
     keeper.end()
 
-A repeated step thus starts where its first run did. A state that cannot be stored does not fail the job: it stays in
-the trainer, and `StateKeeper.problem` says why.
+A repeated step thus starts where its first run did. A step whose state cannot be stored fails, so no update leaves a
+client that could not continue after it.
 
 The `TrainerProfile` has what the process knows of the trainer's class.
 """
 
 import logging
+import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
 from fedjob_client._lifecycle.generators import States, current_states, moved_states, set_states
-from fedjob_client._lifecycle.pickling import NotStorableError, StateTooLargeError
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import (
     INITIAL_STEP,
@@ -35,7 +35,7 @@ from fedjob_client._lifecycle.state_files import (
     is_evaluation,
     is_training,
 )
-from fedjob_client._lifecycle.stateless import Stateless
+from fedjob_client._lifecycle.stateless import Stateless, not_kept
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client._lifecycle.transforms import MONAI, Reference, Transforms, seeding_transforms
 from fedjob_client._training.personal import Store
@@ -46,8 +46,8 @@ from fedjob_client.errors import DataError, one_line
 from fedjob_client.trainer import Stateful, Trainer
 from fedjob_protocol._codes.errors import shortened
 
-MAX_BYTES_IN_MEMORY: Final = 64 << 20
-"""Largest state of which a client without a folder keeps copies, to repeat a step."""
+WRITE_PAUSES: Final = (0.1, 0.4, 1.5, 3.0, 5.0, 10.0, 10.0)
+"""Seconds between the tries to write a state. After the last, the step fails, and the job repeats its training."""
 PUBLIC_NUMBERS: Final = (
     "the trainer draws from global random generators, which the server can predict from the job's seed; if that is "
     "noise for privacy, call fedjob_client.randomness.mark_private in its constructor"
@@ -62,8 +62,10 @@ class StateSettings:
 
     folder: Path | None = None
     """The folder of the state files; ``None`` keeps the states in memory."""
-    is_durable: bool = False
-    """The folder outlasts the client's pod."""
+    is_temporary: bool = False
+    """The client's pod has no volume. A step that leaves a state then fails."""
+    has_values: bool = True
+    """False for an evaluator without a volume, whose attributes stay in its trainer."""
     is_dropped: bool = False
     """Each call has a new trainer, as on a host."""
     is_declared: bool = False
@@ -84,11 +86,10 @@ class StateSummary:
 
     since: int | None = None
     """The round in which it began; ``None`` without state, or if the job must not learn of it."""
+    rounds: tuple[int, int] = (0, 0)
+    """The last training that had changed it before the step, and after it."""
     names: tuple[str, ...] = ()
     """The attributes that are kept, or the keys of the ``state_dict``."""
-    is_durable: bool = True
-    problem: str | None = None
-    """Why no folder would keep it, or why a step was not undone."""
 
 
 class StateKeeper:
@@ -129,11 +130,8 @@ class StateKeeper:
         """Likewise the random transforms of MONAI that the trainer's own state does not cover."""
         self._step_transforms = Transforms()
         """The same transforms as the current step has found them."""
-        self.problem: Exception | None = None
-        """Why the state is only in the trainer, from now on."""
-        self._last_step: Step = (-1, 0)  # sorts before every real step
-        self._missed_rollback = False
-        """With a `problem`: a step has started from what a repeated or an unfinished one has left."""
+        self._found_round = 0
+        """`Kept.trained` of the state that the latest step has started from."""
 
     @property
     def settings(self) -> StateSettings:
@@ -153,7 +151,7 @@ class StateKeeper:
     @property
     def has_no_state(self) -> bool:
         """True if the trainer is as its constructor has left it."""
-        if self._state is None or self.problem:
+        if self._state is None:
             return False
         return not (self._current.has_values or self._current.generators)
 
@@ -161,7 +159,7 @@ class StateKeeper:
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
         if self._settings.folder is not None or self._settings.stateless:
-            return self.problem is None
+            return True
         if not self._profile.keeps_nothing or self._settings.is_declared:
             return False
         return not stores_itself(self._trainer)
@@ -209,15 +207,11 @@ class StateKeeper:
         if step is None or self._trainer is None or has_begun:
             return True
         files = self._files_for(step)
-        if self.problem:  # the trainer has the only state, so nothing can be undone
-            is_repeated = step <= self._last_step
-            was_last_unfinished = not self._is_captured
-            self._missed_rollback |= is_repeated or was_last_unfinished
-        elif not self._has_state_of(files.previous):
+        if not self._has_state_of(files.previous):
             is_restored = self._restore(files)
             if not is_restored:
                 return False
-        self._last_step = step
+        self._found_round = self._current.trained
         self._files = files
         self._is_dirty = True
         self._is_captured = False
@@ -268,28 +262,34 @@ class StateKeeper:
     def summary(self) -> StateSummary:
         """Describe the state. Within a step, the trainer must have done its work."""
         self._capture()
-        problem = self.problem
-        if isinstance(problem, StateTooLargeError) and not self._missed_rollback:
-            problem = None  # a folder would keep this state, and `is_durable` already says that there is none
-        return StateSummary(
-            since=self._current.since,
-            names=(*self._current.changed, *self._current.removed),
-            is_durable=self._settings.is_durable,
-            problem=None if problem is None else self._explained(problem),
-        )
+        current = self._current
+        names = (*current.changed, *current.removed)
+        return StateSummary(since=current.since, rounds=(self._found_round, current.trained), names=names)
 
     def store(self) -> None:
-        """Store the state that the step leaves. If that is not possible, set `problem`."""
+        """Store the state that the step leaves; raise `ClientError` if that is not possible."""
         files = self._files
         if files is None or files.is_late:  # a later step has already stored its state
             return
         self._capture()
-        if not self.problem:
+        self._stored_at = self._write(files)
+        self._is_dirty = False
+
+    def _write(self, files: StateFiles) -> Step | None:
+        """Wait for a disk that fails, since it may soon have room again. A host waits for only one of its clients."""
+        pauses = [] if self._profile.has_failed_write else list(WRITE_PAUSES)
+        while True:
             try:
-                self._stored_at = files.leave(self._unwritten)
-                self._is_dirty = False
+                step = files.leave(self._unwritten)
             except DataError as error:
-                self._give_up(files, error)
+                self._profile.has_failed_write = True
+                if not pauses:
+                    raise
+                _log.warning("retrying in %g s: %s", pauses[0], error)
+                time.sleep(pauses.pop(0))
+            else:
+                self._profile.has_failed_write = False
+                return step
 
     def construct(self, make: Callable[[], Trainer]) -> Trainer:
         """Call a constructor with the client's first generators. The argument of `create` does so for a new trainer."""
@@ -319,12 +319,19 @@ class StateKeeper:
         covered = set(map(id, snapshot.objects())) - set(map(id, snapshot.shared_objects()))
         return [_gone if id(reference()) in covered else reference for reference in seeded]
 
+    @property
+    def _has_other_files(self) -> bool:
+        """True if a training stores something beside the state file, such as personal layers."""
+        return self._settings.is_declared or bool(stores_itself(self._trainer))
+
+    @property
+    def _may_have_state(self) -> bool:
+        is_flower_app = stores_itself(self._trainer) is not None
+        return self._settings.is_declared or is_flower_app or not self._profile.keeps_nothing
+
     def _files_for(self, step: Step) -> StateFiles:
         settings = self._settings
-        is_flower_app = stores_itself(self._trainer) is not None
-        has_other_files = settings.is_declared or is_flower_app
-        may_have_state = has_other_files or not self._profile.keeps_nothing
-        if settings.folder and may_have_state and not self.problem:
+        if settings.folder and self._may_have_state:
             return StateFiles(settings.folder, step, settings.job_digest)
         return StatesInMemory(self._memory, step)
 
@@ -354,7 +361,7 @@ class StateKeeper:
         return True
 
     def _new_state(self) -> TrainerState:
-        if self._profile.keeps_nothing:
+        if self._profile.keeps_nothing or not self._settings.has_values:
             return TrainerState()
         if isinstance(self._trainer, Stateful):
             return ExplicitState(self._trainer, self._profile)
@@ -393,32 +400,32 @@ class StateKeeper:
         """Take the state out of the trainer, once in a step, and note whether it has to be written."""
         if self._is_captured or self._files is None or self._state is None or self.step is None:
             return
+        round_number, _ = self.step
         before = self._current
         generators = self._changed_generators()
         self._is_captured = True
         self._stored_at = None
 
-        captured = None  # stays so if the state is unchanged, or cannot be stored
-        if not self.problem:
-            limit = None if self._settings.folder else MAX_BYTES_IN_MEMORY
-            may_keep_file = before.has_values and generators == before.generators
-            try:
-                captured = self._state.capture(limit, if_changed=may_keep_file)
-            except NotStorableError as error:
-                self._give_up(self._files, error)
+        may_need_file = is_training(self.step) and (before.since is None or self._has_other_files)
+        may_keep_file = before.has_values and generators == before.generators and not may_need_file
+        captured = self._state.capture(if_changed=may_keep_file)  # `None` if it is unchanged
 
-        after = replace(captured or before, generators=generators, since=before.since)
+        after = replace(captured or before, generators=generators, since=before.since, trained=before.trained)
         if after.has_values or "cuda" in generators:
             after = replace(after, device=self._state.device)
         if self._settings.stateless:
             self._check_stateless(self._settings.stateless, before, after)
         elif after.since is None and self._carries_over(before, after):
-            round_number, _ = self.step
+            if self._settings.is_temporary:
+                raise not_kept([*after.changed, *after.removed])
             # An evaluation ends its round, so a state that it leaves first affects the next one.
             first_round = round_number + 1 if is_evaluation(self.step) else round_number
             after = replace(after, since=first_round)
         self._log_changes(before, after)
         has_changed = captured is not None and after != before
+        if is_training(self.step) and (has_changed or self._has_other_files):
+            after = replace(after, trained=round_number)
+            has_changed = True
         self._unwritten = after if has_changed else None
         self._current = replace(after, values=b"")
 
@@ -427,7 +434,6 @@ class StateKeeper:
         names = [*after.changed, *after.removed] if needs_values else []
         declaration.check(
             names=["context.state"] if stores_itself(self._trainer) else names,
-            problem=None if self.problem is None else self._explained(self.problem),
             has_drawn=is_training(self.step) and self._has_drawn(before, after),
         )
 
@@ -441,12 +447,13 @@ class StateKeeper:
 
     def _carries_over(self, before: Kept, after: Kept) -> bool:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
-        if self._settings.is_private:  # the answer leaves the client, so it must not depend on the data
-            return is_training(self.step) and (self._settings.is_declared or isinstance(self._trainer, Stateful))
+        settings = self._settings
+        if settings.is_private and not settings.is_temporary:  # the answer is sent, so it must not depend on the data
+            return is_training(self.step) and self._may_have_state
         needs_values = after.has_values and not (self._state and self._state.is_dispensable)
-        if self.problem or needs_values or stores_itself(self._trainer):
+        if needs_values or stores_itself(self._trainer):
             return True
-        return is_training(self.step) and (self._settings.is_declared or self._has_drawn(before, after))
+        return is_training(self.step) and (settings.is_declared or self._has_drawn(before, after))
 
     def _has_drawn(self, before: Kept, after: Kept) -> bool:
         """Return whether the step has continued a global generator, instead of seeding it."""
@@ -454,19 +461,6 @@ class StateKeeper:
         if not self._step_transforms.have_continued():
             changed.discard(MONAI)
         return bool(changed - self._seeded())
-
-    def _give_up(self, files: StateFiles, problem: Exception) -> None:
-        """Stop storing this trainer's state, and warn of it."""
-        self.problem = type(problem)(str(problem))  # without the frames, which hold the state
-        with suppress(DataError):
-            files.clear()  # a new process would take an outdated state for the current one
-        if self._profile.is_first_warning("storage"):
-            text = "the trainer's state stays in memory, where a restart loses it: %s (client %d)"
-            _log.warning(text, self._explained(problem), self._index)
-
-    @staticmethod
-    def _explained(problem: Exception) -> str:
-        return f"the attribute {problem}" if type(problem) is NotStorableError else str(problem)
 
 
 def _gone() -> None:

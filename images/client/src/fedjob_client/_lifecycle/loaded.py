@@ -8,6 +8,7 @@ of the job holds the separate trainer of the model that the client trains alone.
 import gc
 import os
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from fedjob_client._differential.tables import check_preparation
@@ -15,6 +16,7 @@ from fedjob_client._files.folders import end_turn, switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.model_signature import MeaningTracker
+from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
@@ -72,6 +74,8 @@ class Loaded:
         """Loads the job again, with a trainer and a state of its own. Set if training alone needs that."""
         self.site_cache = SiteCache()
         """Holds what the job's algorithm keeps in memory between its questions to this client."""
+        self.watched = WatchedTraining()
+        """Set by a function of `call` that has watched the globals during a training."""
         self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
@@ -186,6 +190,25 @@ class Loaded:
         Raises:
             ClientError: The trainer, its data or its stored state cannot be used.
         """
+        call_once = partial(self._call_once, function, step, columns, preparation)
+        result = call_once()
+
+        def repeat() -> WatchedTraining:
+            nonlocal result
+            result = call_once()  # the update has to be the one whose state is stored
+            return self.watched
+
+        check_globals(self.watched, repeat)
+        return result
+
+    def _call_once(
+        self,
+        function: Callable[["Loaded"], Result],
+        step: Step | None,
+        columns: tuple[str, ...] | None,
+        preparation: Preparation | None,
+    ) -> Result:
+        self.watched = WatchedTraining()
         set_identity(os.environ, self.config)
         switch_client(self.config, step[0] if step else None)
         try:

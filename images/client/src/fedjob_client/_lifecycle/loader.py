@@ -36,7 +36,7 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.source_code import code_folders, read_script, top_level_name
 from fedjob_client._lifecycle.state_files import Step
-from fedjob_client._lifecycle.stateless import Stateless
+from fedjob_client._lifecycle.stateless import Stateless, not_kept
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import state_name
@@ -52,6 +52,7 @@ from fedjob_client._training.training import announced_examples
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory, load_trainer, make_trainer
+from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
@@ -247,18 +248,22 @@ class TrainerLoader:
 
     def _state_settings(self, config: ClientConfig, context: ClientContext, layers: Store) -> StateSettings:
         folder = context.state_folder
-        is_durable = folder is not None and os.environ.get(TEMPORARY_STATE_VARIABLE) != "1"
-        if not (is_durable or self._is_host):
-            folder = None  # no other process would read the files, and they could fill the pod's space
+        is_temporary = os.environ.get(TEMPORARY_STATE_VARIABLE) == "1"
+        is_trainer = config.role is Role.TRAINER
+        if is_temporary and is_trainer and (self._declares_state or secure_aggregation(config.privacy)):
+            raise not_kept()
+        if is_temporary and not self._is_host:
+            folder = None  # no other process would read the files
         if config.stateless:  # no step may find what an earlier one has left, or it would matter which host ran that
             return StateSettings(
                 is_dropped=self._is_host, is_private=self._is_private, stateless=Stateless(context.state_folder)
             )
-        if folder and config.role is not Role.TRAINER:
+        if folder and not is_trainer:
             folder = folder.with_name("evaluator")  # it would otherwise share the folder of the client with its index
         return StateSettings(
             folder=folder,
-            is_durable=is_durable,
+            is_temporary=is_temporary and is_trainer,
+            has_values=is_trainer or not is_temporary,
             is_dropped=self._is_host and folder is not None,
             is_declared=self._declares_state,
             layers=layers if config.model.exclude else None,

@@ -21,7 +21,7 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import pairwise
 from types import MappingProxyType
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
 from numpy.lib.array_utils import byte_bounds
@@ -31,32 +31,39 @@ from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.fingerprints import Snapshot, bytes_of, is_array, without_callbacks
 from fedjob_client._lifecycle.parts import LARGE_BYTES, unchanged_parts
 from fedjob_client._lifecycle.stored_names import current_module, upgrade_objects
-from fedjob_client.errors import TrainerError, one_line
+from fedjob_client.errors import StateError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.trainer import TrainConfig
+from fedjob_protocol._codes.reasons import Reason
 
 Reference: TypeAlias = str | tuple[str, int, str]
 """The name of an object; or an attribute, a position among its objects or texts, and the type there."""
+NAME_THE_STATE: Final = (
+    "if no round depends on what an earlier one leaves there, list the attribute in the class, as in "
+    '`transient = ["writer"]`; otherwise inherit from Stateful, and return plain values from state_dict'
+)
 
 
-class NotStorableError(Exception):
-    """An attribute cannot be stored. The message names it and says why."""
+class NotStorableError(StateError):
+    """A part of a trainer's state cannot be stored. The ``problem`` names it and says why."""
+
+    reason = Reason.STATE_NOT_STORABLE
+
+    def __init__(self, problem: str, remedy: str = NAME_THE_STATE) -> None:
+        public = "the trainer's state cannot be stored; the client's log has the cause and the remedy"
+        super().__init__(f"the trainer's state cannot be stored: {problem}; {remedy}", public)
 
 
-class StateTooLargeError(NotStorableError):
-    """A state is too large to be copied in memory, and needs a folder."""
-
-
-def dumps(state: dict[str, Any], max_bytes: int | None) -> bytes:
-    """Pickle the result of ``state_dict``; raise `TrainerError` or `StateTooLargeError`."""
-    stream = _Stream(max_bytes)
+def dumps(state: dict[str, Any]) -> bytes:
+    """Pickle the result of ``state_dict``; raise `NotStorableError`."""
+    stream = io.BytesIO()
     try:
         _StatePickler(stream, references={}).dump(state)
-    except (StateTooLargeError, MemoryError):
+    except MemoryError:
         raise
     except Exception as error:
         remedy = "return only numbers, arrays, tensors and other plain data"
-        raise TrainerError(f"the result of state_dict cannot be pickled ({one_line(error)}); {remedy}") from error
+        raise NotStorableError(f"the result of state_dict cannot be pickled ({one_line(error)})", remedy) from error
     return stream.getvalue()
 
 
@@ -74,7 +81,6 @@ def pickled(
     changed: list[str],
     unstable: Collection[str],
     is_shared: Callable[[Any], bool],
-    max_bytes: int | None = None,
 ) -> tuple[bytes, list[Any]]:
     """Return some attributes as one stream, so that they keep their common objects, and the arrays that it contains.
 
@@ -84,26 +90,27 @@ def pickled(
         changed: The attributes to store.
         unstable: Attributes that the constructor creates differently each time.
         is_shared: Tells the arrays that belong to the process.
-        max_bytes: Limit of the stream.
 
     Raises:
         NotStorableError: A new trainer would not get the same attributes back.
     """
-    stream = _Stream(max_bytes)
+    stream = io.BytesIO()
     pickler = _StatePickler(stream, _references(fresh, now, changed, unstable))
     arrays: list[tuple[str, Any]] = []
     for name in changed:
         try:
             pickler.dump(now.attributes.values[name])
-        except StateTooLargeError:
+        except MemoryError:
             raise
         except Exception as error:
             raise NotStorableError(f"{name} cannot be pickled ({one_line(error)})") from error
         shared_arrays = [array for array in pickler.arrays.values() if is_shared(array)]
         if any(array.nbytes >= LARGE_BYTES for array in shared_arrays):
-            raise NotStorableError(f"{name} has data of all clients, which each would store; set it in the constructor")
+            raise NotStorableError(
+                f"{name} has data of all clients, which each would store", "set it in the constructor"
+            )
         if any(getattr(array, "requires_grad", False) for array in shared_arrays):
-            raise NotStorableError(f"{name} refers to parameters of a global module; create that in the trainer")
+            raise NotStorableError(f"{name} refers to parameters of a global module", "create that in the trainer")
         arrays += [(name, item) for item in pickler.arrays.values()]
         pickler.arrays.clear()
     _check_separate(arrays, now.attributes.named)
@@ -208,7 +215,7 @@ def _check_separate(arrays: list[tuple[str, Any]], named: dict[str, Any]) -> Non
 
 
 def _overlap_error(stored: str, other: str) -> NotStorableError:
-    return NotStorableError(f"{stored} has an array that shares memory with one of {other}; keep a copy")
+    return NotStorableError(f"{stored} has an array that shares memory with one of {other}", "keep a copy")
 
 
 def _span(item: Any) -> tuple[int, int]:
@@ -263,23 +270,6 @@ def _without_secret(item: Any) -> Any:
     if torch and isinstance(item, torch.Generator):
         return _secret_generator, (item.device,)
     return None
-
-
-class _Stream(io.BytesIO):
-    """A buffer that raises `StateTooLargeError` before it would exceed a limit."""
-
-    def __init__(self, max_bytes: int | None) -> None:
-        super().__init__()
-        self._max_bytes = max_bytes
-
-    @override
-    def write(self, data: Any, /) -> int:
-        view = pickle.PickleBuffer(data).raw()  # a large array arrives as it is, perhaps in Fortran's order
-        if self._max_bytes is not None and self.tell() + len(view) > self._max_bytes:
-            raise StateTooLargeError(
-                f"it has more than {self._max_bytes >> 20} MiB, and there is no lasting state folder"
-            )
-        return super().write(view)
 
 
 class _StatePickler(pickle.Pickler):

@@ -23,6 +23,7 @@ from fedjob_client._lifecycle.parts import LARGE_BYTES
 
 MAX_GARBAGE_BYTES: Final = 32 << 20
 """The bytes of dropped trainers' arrays that may wait for Python's next search for reference cycles."""
+WATCHED_TRAININGS: Final = 2
 CACHED_FUNCTION: Final = type(functools.cache(len))
 """The type of a function under `functools.cache`, which has no public name."""
 WITHOUT_DATA: Final = (ModuleType, type, FunctionType, FrameType, logging.Logger)
@@ -46,6 +47,10 @@ class TrainerProfile:
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
         self.has_tried_group = False
         """True once a group of ``training.vectorize`` has trained in this process."""
+        self.has_failed_write = False
+        """True from a failure to write a state until one is written."""
+        self.watched_trainings: list[tuple[int, int]] = []
+        """Round and client of this process's first two trainings."""
         self.unchanged: Snapshot | None = None
         """The fingerprints of the trainer that a host has cached, which spare its next client from taking them."""
         self._modules = modules
@@ -56,6 +61,18 @@ class TrainerProfile:
         self._dropped: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
         """The large arrays that should be freed with their trainers, by identity."""
         self._warned: set[str] = set()
+
+    def watched_modules(self, round_number: int, index: int) -> Iterable[ModuleType]:
+        """Return the modules whose globals to watch in a training. The first of a process may just fill caches.
+
+        So only its second is watched; or its first in round 2, since a process may serve a single round.
+        """
+        trainings = self.watched_trainings
+        training = (round_number, index)
+        if len(trainings) < WATCHED_TRAININGS and training not in trainings:
+            trainings.append(training)
+        is_watched = training in trainings[1:] or (round_number == WATCHED_TRAININGS and training in trainings)
+        return self._modules() if is_watched else ()
 
     def is_shared(self, item: Any) -> bool:
         """Return whether an object belongs to the process: it is a global, or has outlived another trainer."""

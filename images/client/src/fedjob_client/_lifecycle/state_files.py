@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 import xxhash
 from typing_extensions import override
 
-from fedjob_client.errors import DataError
+from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol._storage.durable import write_durably
 
 Step: TypeAlias = tuple[int, int]
@@ -27,7 +27,7 @@ Step: TypeAlias = tuple[int, int]
 INITIAL_STEP: Final[Step] = (0, 0)
 NAME: Final = re.compile(r"trainer-(\d+)-(\d+)\.state")
 CHECKSUM_BYTES: Final = 16
-REMEDY: Final = "delete the client's files trainer-*.state to start it with a new trainer"
+REMEDY: Final = "start a new job from the last model, with model.initFrom"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +49,8 @@ class Kept:
     """`values` is the result of ``state_dict``, and `changed` has its keys."""
     since: int | None = None
     """The round in which the client's state began. If the job sees it change, the earlier state was lost."""
+    trained: int = 0
+    """The last round whose training has changed the state. If the job knows of a later one, this is an old copy."""
     device: str | None = None
     """The trainer's device of PyTorch, such as ``cpu`` or ``cuda:1``, if it is known."""
 
@@ -94,11 +96,6 @@ class StateFiles:
         """The state that the step starts from."""
         return NOTHING if self.previous is None else self._read(self.previous)
 
-    def write(self, kept: Kept) -> None:
-        """Store the state that the step leaves, unless it is the one that it found."""
-        if not self.is_late:
-            self.leave(None if kept == self.kept else kept)
-
     def leave(self, kept: Kept | None) -> Step | None:
         """End the step with a new state, or ``None`` for the one that it found; return the step that holds it."""
         already_read = vars(self).get("kept")  # the cached property; the file is not read just to compare
@@ -108,10 +105,6 @@ class StateFiles:
         self._remove(self._steps - {self.previous, self._step})  # first, to make room
         self._write(kept)
         return self._step
-
-    def clear(self) -> None:
-        """Delete all states."""
-        self._remove(self._steps)
 
     def unfit(self, problem: str) -> DataError:
         """Return the error for a state that does not fit the trainer."""
@@ -153,7 +146,9 @@ class StateFiles:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)  # a state may hold examples
             write_durably(self._file(self._step), [checksum.digest(), *parts], temporary=self._folder / "trainer.new")
         except OSError as error:
-            raise DataError(f"cannot write the trainer's state to {self._folder}: {error}") from error
+            problem = f"cannot write the trainer's state: {error.strerror}"
+            remedy = "make room in the state directory; for a pod, expand its claim, and raise spec.clientState.size"
+            raise ColumnError(f"{problem} ({self._folder}); {remedy}", f"{problem}; {remedy}") from error
 
     def _remove(self, steps: set[Step]) -> None:
         try:

@@ -1,6 +1,6 @@
-"""Hold a trainer to its group's declaration that it keeps nothing between rounds.
+"""Hold a trainer to a declaration that it keeps nothing between rounds: ``stateless``, or no volume for its state.
 
-The hosts of such a group train each other's clients, so whatever one step left would be missing in the next. The
+The hosts of a stateless group train each other's clients, so whatever one step left would be missing in the next. The
 client's `StateKeeper` looks for a state after each step, as for any trainer, and then fails instead of storing it.
 """
 
@@ -8,8 +8,23 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedjob_client.errors import TrainerError
+from fedjob_client.errors import StateError, TrainerError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+
+
+class NotKeptError(StateError):
+    """A client has state, but its pod has no volume."""
+
+    reason = Reason.STATE_NOT_KEPT
+
+
+def not_kept(names: Sequence[str] = ()) -> NotKeptError:
+    """Return the error for a client whose state, with some attributes, would end with its pod."""
+    remedy = "its state directory would end with its pod; set spec.clientState.persistent to true"
+    return NotKeptError(
+        f"the client keeps {shortened(names, 5) or 'state'}, but {remedy}", f"it has state, but {remedy}"
+    )
 
 
 def not_stateless(finding: str, remedy: str) -> TrainerError:
@@ -23,16 +38,13 @@ class Stateless:
 
     folder: Path | None
 
-    def check(self, *, names: Sequence[str], problem: str | None, has_drawn: bool) -> None:
+    def check(self, *, names: Sequence[str], has_drawn: bool) -> None:
         """Raise `TrainerError` if a step has left something behind.
 
         Args:
             names: The attributes that it has changed, or the keys of the trainer's ``state_dict``.
-            problem: Why the attributes cannot be compared or stored.
             has_drawn: True if it has continued a global random generator.
         """
-        if problem:
-            raise not_stateless(f"may keep something: {problem}", "inherit from Stateful with an empty state_dict")
         if names:
             raise not_stateless(f"keeps {shortened(names, 5)}", "use local variables")
         if has_drawn:

@@ -49,11 +49,11 @@ class TrainerState:
     def restore(self, kept: Kept) -> None:
         """Give a new trainer a stored state. Raises any exception if that does not fit."""
 
-    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:  # noqa: ARG002 - for subclasses
+    def capture(self, *, if_changed: bool) -> Kept | None:  # noqa: ARG002 - for subclasses
         """Return the state; with ``if_changed``, ``None`` if it is known to be that of the last capture.
 
         Raises:
-            NotStorableError: A new trainer would not get it back, or it is too large.
+            NotStorableError: A new trainer would not get it back.
         """
         return NOTHING
 
@@ -92,12 +92,12 @@ class ExplicitState(TrainerState):
             InferredState(self._trainer, self._profile, is_dropped=False).restore(kept)
 
     @override
-    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
+    def capture(self, *, if_changed: bool) -> Kept | None:
         self._traces.remove()
         state: object = self._trainer.state_dict()
         if not isinstance(state, Mapping):
             raise TrainerError(f"state_dict returned {type(state).__name__}, expected a dict")
-        values = dumps(dict(state), max_bytes) if state else b""
+        values = dumps(dict(state)) if state else b""
         before = self._digest
         self._digest = xxhash.xxh3_128_digest(values)
         if if_changed and before == self._digest:
@@ -174,7 +174,7 @@ class InferredState(TrainerState):
             self._is_verified = True
 
     @override
-    def capture(self, max_bytes: int | None, *, if_changed: bool) -> Kept | None:
+    def capture(self, *, if_changed: bool) -> Kept | None:
         fresh = self._fresh
         profile = self._profile
         self._traces.remove()
@@ -189,7 +189,7 @@ class InferredState(TrainerState):
         if not kept.changed:
             return kept
         profile.watch(now)
-        values, arrays = pickled(fresh, now, kept.changed, profile.unstable or (), profile.is_shared, max_bytes)
+        values, arrays = pickled(fresh, now, kept.changed, profile.unstable or (), profile.is_shared)
         if self._is_dropped:
             profile.remember(arrays)  # if one turns up in a later trainer, it is shared
         self._verify(values, kept.changed)
@@ -229,7 +229,8 @@ class InferredState(TrainerState):
         """Name the attributes to store or delete; raise `NotStorableError` if a change cannot be seen or stored."""
         fresh = self._fresh
         if now.attributes.structure != fresh.attributes.structure:
-            raise NotStorableError("model has other layers, hooks or types than make_model gave it")
+            remedy = "change them in make_model, or inherit from Stateful"
+            raise NotStorableError("model has other layers, hooks or types than make_model gave it", remedy)
         for name, fingerprint in now.prints.items():
             if fingerprint.unreadable:
                 raise NotStorableError(
@@ -247,10 +248,12 @@ class InferredState(TrainerState):
         return is_new_data and isinstance(getattr(type(self._trainer), name, None), cached_property)
 
     def _verify(self, values: bytes, names: list[str]) -> None:
-        """Test that the first state can be read back. If not, the trainer is still there and can stay in memory."""
+        """Test that the first state can be read back."""
         if not self._is_verified and len(values) <= MAX_VERIFIED_BYTES:
             try:
                 unpickled(values, names, self._fresh)
+            except MemoryError:
+                raise
             except Exception as error:
                 raise NotStorableError(f"{' or '.join(names[:5])} cannot be unpickled ({one_line(error)})") from error
         self._is_verified = True

@@ -25,6 +25,7 @@ _OF_TRAINERS: Final = frozenset(
         Reason.GPU_UNAVAILABLE,
         Reason.INVALID_SPEC,
         Reason.NON_FINITE_UPDATE,
+        Reason.STATE_NOT_STORABLE,
     }
 )
 """The reasons that a pod may give, besides those of refusals, data and trainers in general."""

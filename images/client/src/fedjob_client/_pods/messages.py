@@ -129,8 +129,6 @@ class Facts(Answer):
     halves: dict[str, Literal["BF16", "F16"]] = Field(default={}, max_length=MAX_TENSORS)
     only_reads: tuple[Literal["train", "evaluate"], ...] = Field(default=(), max_length=2)
     """The methods that may get `halves` in 16 bits."""
-    holds_state: bool = False
-    """True if the trainer has state that cannot be stored, so that the pod must stay."""
 
 
 class Failure(Answer):

@@ -160,6 +160,5 @@ def _facts_of(job: Loaded) -> Facts:
             "provenance": job.provenance.told if job.provenance else Provenance(),
             "halves": (methods and getattr(trainer, "_fedjob_halves", None)) or {},
             "only_reads": methods,
-            "holds_state": job.keeper.problem is not None,
         }
     )

@@ -194,10 +194,8 @@ class TrainingPod:
         with suppress(OSError):  # the job then only lacks the reason
             store_wait(self._mandate.folder, wait)
 
-    def _seconds_to_check(self) -> float | None:
-        """Return when to look at the idle pod again; ``None`` if it has to stay."""
-        if self.facts.holds_state:
-            return None
+    def _seconds_to_check(self) -> float:
+        """Return when to look at the idle pod again."""
         if self._idle_seconds is None:
             return YIELD_SECONDS
         seconds_left = self._idle_since + self._idle_seconds - time.monotonic()

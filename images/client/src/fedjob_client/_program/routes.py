@@ -157,6 +157,8 @@ async def dismiss(request: Request) -> Response:
         service.loaded.end_script()  # it would hold its GPU until the next job
     if not is_late and service.pod is not None:
         service.pod.release()
+    if not is_late and service.handshake is not None:
+        await service.handshake.end()
     if notice.model is not None and not await service.keep_model(notice.model):
         _log.info("the job is finished; still fetching its final model")
         return answer(_info_of(service).model_copy(update={"is_fetching": True}))
@@ -169,7 +171,7 @@ async def dismiss(request: Request) -> Response:
             _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
     response = await info(request)
     is_pod_or_local_process = service.settings.config is not None  # it got its job at its start
-    if is_pod_or_local_process:
+    if is_pod_or_local_process and not notice.stays:
         response.background = BackgroundTask(exit_now, EXIT_FATAL)
     return response
 

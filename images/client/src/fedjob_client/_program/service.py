@@ -44,7 +44,6 @@ from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.work import Work
 from fedjob_client._training.final_model import keep_final_model
-from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client._training.training import announced_examples
 from fedjob_client.errors import ClientError, public_message
 from fedjob_client.settings import Settings
@@ -345,9 +344,6 @@ class Service:
         if loaded is not None:
             loaded.end_script()
         await self._stop_work()
-        # Under an agent, other jobs may be running, and only the agent knows which have ended.
-        if self.settings.state_dir is not None and not self._is_started_by_agent:
-            await asyncio.to_thread(forget_old_jobs, self.settings.state_dir)
 
     async def keep_model(self, model: ModelOrigin) -> bool:
         """Fetch the final model of a member's job, for predictions and for the export of its own model.

@@ -5,7 +5,7 @@
   could compute D. The file has a line for each, such as ``Update 3 sha256:...``, which is on the disk before the party
   reveals anything.
 - Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
-  by the integers. A large update is read from there, and no longer held in memory.
+  by the integers. A large update is read from there, and no longer held in memory. It ends with the job.
 
 A stored update is reused only if its context and its terms still match.
 """
@@ -143,6 +143,11 @@ class PartyFolder:
         self._kept_context = given.context
         if isinstance(given.data, LargeData):
             given.data.read_from(partial(_stored_blocks, self._update_file, len(first_line), given.array_bytes))
+
+    def delete_update(self) -> None:
+        """Delete the stored input, and a part of one that a crash has left."""
+        for file in self.scratch.glob(f"{self._update_file.name}*"):
+            file.unlink(missing_ok=True)
 
     def may_have(self, context: str) -> bool:
         """Return whether the file may hold an update of this context, so that reading it is worthwhile."""

@@ -68,6 +68,10 @@ class Handshake:
         self.proofs = {session.ready.key: proof_of_sum(session)}
         return PartyView(sum=task.sum, ready=session.ready, is_masked=True, seed=session.seed.hex())
 
+    async def end(self) -> None:
+        """Delete the unmasked update of a job that has ended; raise `OSError`."""
+        await self.worker.run(self.job.party.folder.delete_update)
+
     def _warn_of_code(self, sites_by_verdict: dict[str, list[str]]) -> None:
         """Warn once if the site's peers have signed ``other`` code than this site, or none (``unknown``)."""
         if not sites_by_verdict or sites_by_verdict == self._compared_code:

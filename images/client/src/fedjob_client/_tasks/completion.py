@@ -11,7 +11,6 @@ from dataclasses import replace
 
 from fedjob_client._instrumentation.watched_settings import unread_data
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._lifecycle.reports import with_state
 from fedjob_client._training.encoding import EncodedUpdate, without_weights
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrowed
@@ -33,7 +32,7 @@ def completion(
         narrow: The names of the tensors that are sent in 16 or 8 bits.
         meaning: The signature of the client's classes and frozen weights, which the aggregator compares.
     """
-    state_summary = job.keeper.summary()  # of what the trainer keeps between rounds
+    state = job.keeper.summary()  # of what the trainer keeps between rounds
     provenance = job.provenance
     privacy = job.config.privacy
     unread_data_settings = unread_data(job.config.data, job.context.data)
@@ -42,7 +41,9 @@ def completion(
         # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
         if config.update_type is not None:
             update = narrowed(without_weights(update), base.params, narrow, config)
-        report = with_state(update.report, state_summary)
+        report = update.report
+        if state.since is not None:  # names and values stay at the client
+            report = report.model_copy(update={"state_since": state.since, "state_rounds": state.rounds})
         if meaning:
             report = report.model_copy(update={"meaning": meaning})
         if provenance:

@@ -22,6 +22,7 @@ from fedjob_client._differential.tables import check_preparation
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
+from fedjob_client._lifecycle.module_state import watching_globals
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.training_checks import check_training, check_training_of_table
@@ -37,6 +38,7 @@ from fedjob_client._training.training import (
     trainer_backend,
 )
 from fedjob_client.errors import NonFiniteError
+from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import InitTask, TrainTask
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
@@ -111,7 +113,15 @@ def _train(
 ) -> EncodedUpdate:
     settings = _checked_settings(job)
     if settings is None:
-        return train(trainer, base, round_number, task, progress, job.config, job.context, site_cache=job.site_cache)
+        config = job.config
+        is_class = config.trainer is not None and not is_script(config.trainer)
+        with watching_globals(
+            job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()
+        ) as seen:
+            update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
+        if privacy_source() is None:  # secret noise differs in each repetition
+            job.watched = replace(seen, digest=update.digest)
+        return update
     if settings.unit is PrivacyUnit.RECORD:
         return _train_with_noise(job, settings, trainer, base, round_number, task, progress)
     return _train_clipped(settings, trainer, base, round_number, task, progress)

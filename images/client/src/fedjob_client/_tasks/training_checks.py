@@ -76,9 +76,6 @@ def try_group(job: Loaded, training: TrainingConfig, params: Params | None = Non
     profile = job.keeper.profile  # shared by all clients of the process
     if profile.has_tried_group:
         return
-    has_unstored_state = bool(job.keeper.problem)
-    if has_unstored_state:  # replacing the trainer would lose it
-        return
     preparation = job.preparation
     try:
         profile.has_tried_group = _takes_step(job, training, params)

@@ -6,7 +6,6 @@ initial model for the job's seed. Round r starts from the values after the clien
 training that is repeated after a crash gives the same bits.
 """
 
-import shutil
 from collections.abc import Iterator, MutableMapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -24,24 +23,9 @@ from fedjob_protocol._numerics.tensors import decode, encode
 from fedjob_protocol._storage.durable import DEFAULT_MODE, write_durably
 
 SUFFIX: Final = ".safetensors"
-KEPT_JOBS: Final = 3
 
 Store: TypeAlias = MutableMapping[int, Params]
 """A client's values of the excluded tensors, by round. A dict keeps them in memory, a `Folder` on disk."""
-
-
-def forget_old_jobs(state: Path) -> None:
-    """Delete the layers of all but the last `KEPT_JOBS` jobs, so that a server cannot fill the disk."""
-    folders = {path.parent for path in state.glob("*/client-*")}
-    jobs = {folder for folder in folders if not _is_folder_of_agent(folder)}
-    newest_first = sorted(jobs, key=lambda path: path.stat().st_mtime, reverse=True)
-    for job in newest_first[KEPT_JOBS:]:
-        shutil.rmtree(job, ignore_errors=True)
-
-
-def _is_folder_of_agent(folder: Path) -> bool:
-    """Return whether a folder belongs to the program that runs a site's jobs, and not to one job."""
-    return folder.name == "results" or folder.name.startswith("_")
 
 
 def given_layers(params: Params, exclude: Sequence[str]) -> Store:

@@ -131,7 +131,7 @@ class KeptObjects:
 
     def _pickled(self, name: str, state: Any) -> bytes:
         try:
-            return f"{self._device}\n".encode() + dumps({"state": state}, None)
+            return f"{self._device}\n".encode() + dumps({"state": state})
         except TrainerError as error:
             cause = one_line(error.__cause__ or error)
             raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error

@@ -53,7 +53,7 @@ _REASONS: Final = MappingProxyType(
     }
 )
 """Reasons of Events by kubelet and volume controller about a pod that cannot start."""
-_STATE_REMEDY: Final = "spec.clientState chooses its storageClassName, or does without it"
+_STATE_REMEDY: Final = "spec.clientState chooses its storageClassName; a group that keeps nothing can be `stateless`"
 """A hint for the claim of a client's state, which a job may have got by default."""
 _NO_CLASS: Final = "it has no StorageClass, so nothing provisions it; name one, or make one the default of the cluster"
 _SUMMARY: Final = "Unable to attach or mount volumes"

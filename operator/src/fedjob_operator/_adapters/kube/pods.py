@@ -148,12 +148,12 @@ class KubePods:
                 may_be_deleted = is_replica and kind is CLAIMS
                 if may_be_deleted or (kind, name_of(document)) not in self._created:
                     await self._create(job, kind, document, job.status.volume)
-                    if may_be_deleted:
-                        self._volumes.recorded = None  # so that `keep_volumes` annotates the new claim
+                    if kind is CLAIMS:
+                        self._volumes.recorded = None  # so that `keep_volumes` records the new claim
                     self._created.add((kind, name_of(document)))
 
     async def keep_volumes(self, job: FederatedJob) -> None:
-        """Prepare the aggregators' claims to outlive the job."""
+        """Prepare the claims to outlive the job."""
         try:
             if not self._volumes.is_kept(job):
                 async with self._creating:
@@ -271,9 +271,8 @@ class KubePods:
         if action.role is PodRole.CLIENT:
             sources = (as_object(volume.get("persistentVolumeClaim")) for volume in entries(pod["spec"].get("volumes")))
             used = [source.get("claimName") for source in sources]
-            documents += [
-                (CLAIMS, claim) for claim in client_claims(job, action.index).values() if name_of(claim) in used
-            ]
+            claims = client_claims(job, action.index, has_rounds=has_rounds)
+            documents += [(CLAIMS, claim) for claim in claims.values() if name_of(claim) in used]
         return documents
 
     async def _create(

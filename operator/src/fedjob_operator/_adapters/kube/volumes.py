@@ -1,9 +1,9 @@
-"""Keep the aggregators' claims after their job, and hand them to a job that continues it.
+"""Keep the claims of aggregators and clients after their job, and hand them to a job that continues it.
 
 Two annotations of a PersistentVolumeClaim serve this. Its record has what is needed to continue its rounds, such as the
 spec. Its holder is the one job that may use it. Another job replaces the holder, by resource version, only when that
-and its aggregators are gone. All jobs take the claims of standbys in the same order, so the first claim decides between
-two of them.
+and its pods are gone. All jobs take the claims of standbys in the same order, so the first claim decides between
+two of them. The clients' claims follow: their names derive from the record.
 """
 
 import logging
@@ -41,7 +41,8 @@ from fedjob_operator._api.volumes import (
     recorded_spec,
 )
 from fedjob_operator._build.common_metadata import ObjectMetadata
-from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, owned, service_name
+from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, claim_prefix, owned, service_name
+from fedjob_operator._core.state.client_state import STATE_VOLUME, has_state_claims
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.errors import FedJobError, shortened
@@ -82,14 +83,19 @@ class Volumes:
     async def keep(self, job: FederatedJob) -> None:
         """Annotate the claims with the job, and the job with its first claim.
 
-        The claims also lose their owner reference, unless the spec says that they are deleted with the job.
+        All claims also lose their owner reference, unless the spec says that they are deleted with the job.
         """
         status = job.status
         recovery = _recovery(job)
         names = tuple(claim_name(job, index) for index in range(job.spec.aggregator.replicas))
         first_job = status.volume.job if status.volume else self._key.name
+        volume = KeptVolume(claims=names, job=first_job, job_uid=job.training_uid, recovery=recovery)
+        client_claims = await self._client_claims(volume)
+        for claim in client_claims:
+            await self._write(job, claim, {}, ends_with_job=_deletes_claims(job))
         record = VolumeRecord(
-            volume=KeptVolume(claims=names, job=first_job, job_uid=job.training_uid, recovery=recovery),
+            volume=volume,
+            state_claims=_state_indices(volume, client_claims),
             namespace=self._key.namespace,
             spec=recorded_spec(job.spec),
             layout=status.layout,
@@ -169,9 +175,33 @@ class Volumes:
         other_holders = {holder_of(claim) for claim in claims} - {(self._key.name, self._key.uid)}
         for holder_name, holder_uid in other_holders:
             await self._check_gone(job, claim=name, name=holder_name, uid=holder_uid)
+        await self._check_state_claims(job, record)
         for claim in claims:
             await self._write_holder(job, claim, record, may_own=False)
         return record
+
+    async def _client_claims(self, volume: KeptVolume) -> list[Document]:
+        """Return the clients' claims of a training, whichever of its jobs has created them."""
+        claims = await self._api.list(CLAIMS, self._key.namespace, labels=f"{MANAGED_BY_LABEL}={MANAGER}")
+        prefix = claim_prefix(volume.job, volume.job_uid)
+        named = (claim for claim in claims if name_of(claim).startswith(prefix))
+        of_clients = (claim for claim in named if not name_of(claim).startswith(f"{prefix}{PodRole.AGGREGATOR}-"))
+        return [claim for claim in of_clients if not meta(claim).get("deletionTimestamp")]
+
+    async def _check_state_claims(self, job: FederatedJob, record: VolumeRecord) -> None:
+        """Refuse to train without a claim that has had a client's state."""
+        spec = job.spec
+        if spec.aggregator.storage.read_only or not any(has_state_claims(spec, group) for group in spec.client_groups):
+            return
+        volume = record.volume
+        existing = _state_indices(volume, await self._client_claims(volume))
+        if missing := sorted(set(record.state_claims).difference(existing)):
+            names = shortened([f"{_state_prefix(volume)}{index}" for index in missing], 3)
+            raise VolumeRefusedError(
+                Reason.CANNOT_CONTINUE,
+                f"the clients' state was on the claims {names}, which are gone; restore them, or start from the model "
+                "with model.initFrom. If the clients keep nothing between rounds, set clientState.persistent to false",
+            )
 
     async def _fitting_record(self, job: FederatedJob, name: str) -> VolumeRecord:
         """Return the record of a claim that fits the job, with a claim for each of its aggregators."""
@@ -205,7 +235,7 @@ class Volumes:
         return record.model_copy(update={"volume": record.volume.model_copy(update={"claims": names})})
 
     async def _check_gone(self, job: FederatedJob, claim: str, name: str, uid: str) -> None:
-        """Refuse while a claim's holder, the job with ``name`` and ``uid``, or its aggregators exist.
+        """Refuse while a claim's holder, the job with ``name`` and ``uid``, or its aggregators or clients exist.
 
         A holder with ``readOnly`` is deleted in favour of a job that trains. So are pods that a restore has left.
         """
@@ -222,38 +252,59 @@ class Volumes:
         for pod in pods:
             if is_leftover(pod, name) and not meta(pod).get("deletionTimestamp"):
                 await api.delete(PODS, namespace, name_of(pod), uid=uid_of(pod))
-        if writers := [name_of(pod) for pod in pods if label(pod, ROLE_LABEL) == PodRole.AGGREGATOR]:
-            raise VolumeRefusedError(
-                Reason.VOLUME_IN_USE, f"waiting for the end of pod {writers[0]}, which uses {claim}"
-            )
+        if writers := [name_of(pod) for pod in pods if label(pod, ROLE_LABEL) in (PodRole.AGGREGATOR, PodRole.CLIENT)]:
+            message = f"waiting for the end of pod {min(writers)}, which uses {claim} or a client's claim"
+            raise VolumeRefusedError(Reason.VOLUME_IN_USE, message)
 
     async def _existing(self, names: Iterable[str]) -> list[Document]:
         return [claim for name in names if (claim := await self._api.get(CLAIMS, self._key.namespace, name))]
 
     async def _write_holder(self, job: FederatedJob, claim: Document, record: VolumeRecord, *, may_own: bool) -> None:
         """Write holder and record. ``may_own`` allows an owner reference, and is true once the job trains."""
-        key = self._key
+        storage = job.spec.aggregator.storage
+        annotations = {HOLDER_ANNOTATION: f"{self._key.name}/{self._key.uid}"}
+        if not storage.read_only:
+            annotations[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
+        await self._write(
+            job, claim, annotations, ends_with_job=may_own and _deletes_claims(job) and not storage.claim_name
+        )
+
+    async def _write(
+        self, job: FederatedJob, claim: Document, annotations: dict[str, str], *, ends_with_job: bool
+    ) -> None:
+        """Give a claim the job's labels, some annotations, and an owner only if it is deleted with the job."""
         storage = job.spec.aggregator.storage
         common = ObjectMetadata.of(self._chart_metadata, job.spec.common_metadata)
         # A job that only reads the claim changes none of its values.
         labelled = common.added_to(claim) if storage.read_only else common.renewed_in(claim, built={})
         metadata = labelled["metadata"]
-        annotations = {HOLDER_ANNOTATION: f"{key.name}/{key.uid}"}
         if not storage.read_only:
-            annotations[RECORD_ANNOTATION] = record.model_copy(update={"claim_uid": uid_of(claim)}).text()
             owned_metadata = owned(job, "v1", "PersistentVolumeClaim", name_of(claim))["metadata"]
             owners = [
                 reference for reference in entries(metadata.get("ownerReferences")) if reference.get("kind") != KIND
             ]
-            ends_with_job = storage.retention_policy.when_deleted is WhenDeleted.DELETE and not storage.claim_name
-            if may_own and ends_with_job:
+            if ends_with_job:
                 owners += owned_metadata["ownerReferences"]
             metadata["labels"] = {**metadata["labels"], **owned_metadata["labels"]}
             if owners or "ownerReferences" in metadata:
                 metadata["ownerReferences"] = owners
-        metadata["annotations"] = {**as_object(metadata.get("annotations")), **annotations}
+        if annotations:
+            metadata["annotations"] = {**as_object(metadata.get("annotations")), **annotations}
         if metadata != meta(claim):
-            await self._api.replace(CLAIMS, key.namespace, {**claim, "metadata": metadata})
+            await self._api.replace(CLAIMS, self._key.namespace, {**claim, "metadata": metadata})
+
+
+def _deletes_claims(job: FederatedJob) -> bool:
+    return job.spec.aggregator.storage.retention_policy.when_deleted is WhenDeleted.DELETE
+
+
+def _state_prefix(volume: KeptVolume) -> str:
+    return f"{claim_prefix(volume.job, volume.job_uid)}{STATE_VOLUME}-"
+
+
+def _state_indices(volume: KeptVolume, claims: Iterable[Document]) -> tuple[int, ...]:
+    endings = (name_of(claim).removeprefix(_state_prefix(volume)) for claim in claims)
+    return tuple(sorted(int(ending) for ending in endings if ending.isdecimal()))
 
 
 def _recovery(job: FederatedJob) -> Recovery | None:

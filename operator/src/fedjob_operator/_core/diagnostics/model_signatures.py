@@ -15,7 +15,7 @@ from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodRole
-from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.reasons import ENDS_JOB, Reason
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.model_signature import Meaning, disagreement, doubt
 from fedjob_protocol._schemas.study_result import with_site_names
@@ -37,8 +37,8 @@ def compare_announced(context: Context) -> Step | None:
 def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
     """Fail a job in which an evaluation of a round, or a program that has started since, contradicts the trainings."""
     for client, answer in evaluations_of(context, record):
-        if answer.reason == Reason.CLIENTS_DISAGREE:
-            return _failure(context, f"{_program_name(context.job, client)}: {answer.message}")
+        if answer.reason in ENDS_JOB:
+            return _failure(context, f"{_program_name(context.job, client)}: {answer.message}", Reason(answer.reason))
     return _failure(context, disagreement(_round_signatures(context, record), partial(_program_name, context.job)))
 
 
@@ -80,13 +80,13 @@ def _round_signatures(context: Context, record: RoundRecord) -> list[tuple[int, 
 
 
 def reported_disagreement(context: Context, failures: Iterable[FailedClient]) -> Step | None:
-    """Fail a job in which the aggregator or a participant has found a disagreement. No other attempt would mend it."""
+    """Fail a job in which the aggregator or a participant has found a fault that no other attempt would mend."""
     for failure in failures:
-        if failure.reason == Reason.CLIENTS_DISAGREE:
+        if failure.reason in ENDS_JOB:
             message = with_site_names(failure.message, partial(_program_name, context.job))
             if message == failure.message:  # it names no sites, so it is a participant's message about itself
                 message = f"{_program_name(context.job, failure.client)}: {message}"
-            return _failure(context, message)
+            return _failure(context, message, Reason(failure.reason))
     return None
 
 
@@ -104,9 +104,9 @@ def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
             yield client, info.meaning
 
 
-def _failure(context: Context, message: str | None) -> Step | None:
+def _failure(context: Context, message: str | None, reason: Reason = Reason.CLIENTS_DISAGREE) -> Step | None:
     """Return the step that fails the job with the message about a disagreement; ``None`` without a message."""
-    return failed(context, context.status, Reason.CLIENTS_DISAGREE, message[:MAX_MESSAGE]) if message else None
+    return failed(context, context.status, reason, message[:MAX_MESSAGE]) if message else None
 
 
 def _program_name(job: FederatedJob, client: int) -> str:

@@ -18,7 +18,6 @@ from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
 from fedjob_operator._core.diagnostics.scripts import script_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
-from fedjob_operator._core.state.client_state import state_warnings
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.sites import site_warnings
 from fedjob_operator._core.state.workload import status_rules_of
@@ -75,7 +74,6 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from _silence_warnings(job, record)
     yield from site_warnings(job, record)
-    yield from state_warnings(job, record)
     yield from on_demand_warnings(job, record)
     yield from regression_warnings(record)
     yield from _notice_warnings(job, record)

@@ -28,7 +28,6 @@ from fedjob_operator._core.scheduling.startup import (
     suspending,
 )
 from fedjob_operator._core.state.actions import CheckPods, ListSites
-from fedjob_operator._core.state.client_state import keeps_sealed_updates
 from fedjob_operator._core.state.clients import client_indices
 from fedjob_operator._core.state.conditions import (
     failed,
@@ -158,15 +157,13 @@ def _list_sites(context: Context) -> Step:
 
 
 def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
-    """Return the job with the layout, images and claims that it has once it is accepted."""
+    """Return the job with the layout and images that it has once it is accepted."""
     status = job.status
     lacks_images = platform.images is not None and status.images is None
     if status.layout and not lacks_images:
         return job
     images = images_of(job.spec, platform.images, platform.jobs) if platform.images else None
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
-    if lacks_images and keeps_sealed_updates(job.spec):  # clients get claims for their updates in secure aggregation
-        update["keeps_sealed_updates"] = True
     return job.model_copy(update={"status": status.model_copy(update=update)})
 
 

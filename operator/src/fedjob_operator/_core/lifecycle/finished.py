@@ -11,15 +11,15 @@ one too. In a federation, the sites get the results through their hub, which fet
 from datetime import datetime, timedelta
 from typing import Final
 
-from fedjob_operator._api.resolve import can_resume
-from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving
+from fedjob_operator._api.resolve import can_resume, is_secure
+from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving, training_end
 from fedjob_operator._api.types import Checkpoint, ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator._core.federation.announcements import hub_needs_aggregator, is_publishing
 from fedjob_operator._core.scheduling.pods import release_pods, serve_model
 from fedjob_operator._core.state.actions import Action, DeleteJob, Dismiss, ServeModel
 from fedjob_operator._core.state.clients import pod_index
-from fedjob_operator._core.state.conditions import aggregator_status, describe, set_condition
+from fedjob_operator._core.state.conditions import aggregator_status, describe, is_finished, set_condition
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.gpus import count_gpus
 from fedjob_operator._core.state.inventory import (
@@ -214,6 +214,24 @@ def _dismissals(context: Context) -> tuple[Dismiss, ...]:
     ready = sorted((pod for pod in clients if pod.phase is PodPhase.READY and pod.url), key=lambda pod: pod.index)
     notice = _final_notice(job)
     return tuple(Dismiss(pod=pod, notice=notice) for pod in ready[: context.platform.kept_pods])
+
+
+def delete_updates(context: Context) -> Step | None:
+    """Have the pods of a masked job delete their unmasked updates at its end, since their claims outlast them."""
+    job = context.job
+    seen = context.seen
+    end = training_end(job.status)
+    if not (is_secure(job.spec) and context.platform.has_containers and (end or is_finished(job.status))):
+        return None
+    deadline = after(end.ended_at if end else _finished_at(context), EXIT_TIME)
+    clients = (pod for pod in seen.pods if pod.role is PodRole.CLIENT and pod.phase is PodPhase.READY and pod.url)
+    waiting = [pod for pod in clients if pod.incarnation not in seen.dismissed]
+    if not waiting or context.now >= deadline:
+        return None
+    exiting = {action.pod.incarnation for action in _dismissals(context)}
+    notice = _final_notice(job)
+    notices = ((pod, notice.model_copy(update={"stays": pod.incarnation not in exiting})) for pod in waiting)
+    return Step(status=job.status, wake_at=deadline).acting(*(Dismiss(pod=pod, notice=own) for pod, own in notices))
 
 
 def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal:

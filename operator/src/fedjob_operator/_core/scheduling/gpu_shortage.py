@@ -5,16 +5,13 @@ one pod is enough, since the clients take turns. A pod is *placed* once a node h
 index, such as client 3.
 """
 
-from collections.abc import Iterable
 from typing import Final
 
 from fedjob_operator._api.giving_way import Trial, TrialRole
-from fedjob_operator._api.resolve import has_on_demand_pods, is_secure, min_clients, min_reports, runs_own_code, traits
-from fedjob_operator._api.spec import ClientGroup
-from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1
+from fedjob_operator._api.resolve import has_on_demand_pods, is_secure, min_clients, min_reports
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import IntentState
-from fedjob_operator._core.state.client_state import has_lasting_state
-from fedjob_operator._core.state.clients import PodSlot, client_group
+from fedjob_operator._core.state.clients import PodSlot
 from fedjob_operator._core.state.contention import Shortage
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.gpus import gpu_requests
@@ -22,11 +19,9 @@ from fedjob_operator._core.state.inventory import EVALUATOR, Inventory, SlotStat
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import NO_ROOM, Reason
 from fedjob_protocol._records.round_states import RoundState
-from fedjob_protocol.aggregator_api import Notice
 
 _GATED: Final = "scheduling gates"
 """In the scheduler's message about a pod that a queue holds back."""
-_STATE_AT_RISK: Final = frozenset({Notice.STATE_NOT_KEPT, Notice.STATE_NOT_STORABLE})
 
 
 def giving(status: FederatedJobStatus) -> Trial | None:
@@ -60,7 +55,8 @@ def shortage_of(context: Context) -> Shortage | None:
         return None
     held = sum(state.pod.gpus_held for state in placed if state.pod)
     is_quota = bool(waiting) and all(no_room[state.slot].reason is Reason.QUOTA_EXCEEDED for state in waiting)
-    return Shortage(missing=missing, held=held, spare=held if _may_release(context, placed) else 0, is_quota=is_quota)
+    spare = 0 if _sealed_clients(context.status) else held  # on another type of GPU, the inputs would differ
+    return Shortage(missing=missing, held=held, spare=spare, is_quota=is_quota)
 
 
 def awaits_nodes(context: Context) -> bool:
@@ -135,43 +131,3 @@ def _sealed_clients(status: FederatedJobStatus) -> frozenset[int]:
     current = status.current_round
     is_sealed = stored is not None and stored.seal and current is not None and stored.round == current.number
     return frozenset(stored.clients if stored and is_sealed else ())
-
-
-def _may_release(context: Context, placed: Iterable[SlotState]) -> bool:
-    """Return whether new pods would compute the same as these."""
-    if _sealed_clients(context.status):  # on another type of GPU, the inputs would differ
-        return False
-    if not has_opened_round_1(context.status):
-        return True
-    if _has_announced_state(context):
-        return False
-    clients = (state for state in placed if state.role is PodRole.CLIENT)
-    return not any(
-        _may_have_only_copy(context, client_group(context.job, state.index)) for state in clients if state.pod
-    )
-
-
-def _has_announced_state(context: Context) -> bool:
-    """Return whether a client has said that its state would end with its pod, also in a round that is evaluated."""
-    if any(warning.reason in _STATE_AT_RISK for warning in context.status.warnings or ()):
-        return True
-    _, view = context.last_answers()
-    contributors = view.record.contributors if view and view.record else ()
-    return any(not _STATE_AT_RISK.isdisjoint(item.notices or ()) for item in contributors)
-
-
-def _may_have_only_copy(context: Context, group: ClientGroup) -> bool:
-    """Return whether a pod may hold state that is nowhere else, although no client has announced any."""
-    spec = context.spec
-    if has_lasting_state(context.job, group):
-        return False
-    # A party of secure aggregation keeps its key.
-    if traits(spec).keeps_memory or spec.model.exclude or spec.training.local_baseline or is_secure(spec):
-        return True
-    if group.stateless is not None:
-        return not group.stateless
-    if not runs_own_code(spec, group):
-        return False
-    # The user's code has no state if its clients would have announced one. Noise hides that.
-    has_noise = spec.privacy is not None and spec.privacy.differential is not None
-    return context.status.rounds.committed < 1 or has_noise

@@ -7,7 +7,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
 from fedjob_protocol.aggregator_api import Notice
 
-_CANNOT_REPEAT: Final = frozenset({Notice.STATE_NOT_STORABLE, Notice.SCHEDULE_NOT_KEPT})
+_CANNOT_REPEAT: Final = frozenset({Notice.SCHEDULE_NOT_KEPT})
 """Warnings that a client cannot undo a training."""
 
 

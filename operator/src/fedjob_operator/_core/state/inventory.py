@@ -42,7 +42,6 @@ from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import ACTIONABLE, NO_ROOM, PERMANENT, Reason
 from fedjob_protocol._codes.routes import MEMBER_PATH
 from fedjob_protocol._messages.registration import LOST_SECONDS
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.aggregator_api import FailedClient, Member
 from fedjob_protocol.config import Device
 
@@ -260,7 +259,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
     inventory = {}
     tallies = read_tallies(job.status)
-    has_claims = has_state_claims(job) or differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
+    claimed_groups = {group.name for group in job.spec.client_groups if has_state_claims(job.spec, group)}
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
         first = first_ordinals.get(slot, 0)
@@ -268,7 +267,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
         if group is None:
             has_volume = slot != EVALUATOR  # the other slots without a group are aggregators
         else:
-            has_volume = bool(group.volume_claim_templates) or (has_claims and not is_external)
+            has_volume = bool(group.volume_claim_templates) or (group.name in claimed_groups and not is_external)
         counted = [pod for pod in existing if pod.ordinal >= first]
         running = [pod for pod in existing if _may_still_write(pod)]
         is_blocked = has_volume and not counted and len(running) > 0

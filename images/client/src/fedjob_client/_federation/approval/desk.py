@@ -10,7 +10,6 @@ A record's ``clash`` is the id of another job that already has the same folder; 
 import shutil
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
 
 from fedjob_client._federation.approval.assessment import Assessment, assess, final_verdict, subject_of
 from fedjob_client._federation.approval.records import Approval, FirstStart, JobRecord, JobStore
@@ -30,9 +29,6 @@ from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, digest_of
 from fedjob_protocol.wire import MAX_MESSAGE
-
-KEPT_STATES: Final = 3
-"""Ended jobs whose trainers' states and personal layers are kept."""
 
 
 class Desk:
@@ -71,9 +67,6 @@ class Desk:
                 record = record.model_copy(update={"project": stored.config.project})
             if record != old:
                 self._store.write(record)
-            has_just_ended = old and old.is_open and not record.is_open
-            if has_just_ended:
-                self._delete_old_states(record)
 
     def lacks_code(self, notice: JobNotice, policy: SitePolicy) -> bool:
         """Return whether a job's code may be fetched, and has to be."""
@@ -231,19 +224,3 @@ class Desk:
         others = [record.notice for record in records if record.notice.uid != notice.uid and not record.clash]
         job_by_folder = {self._folder.results_folder(other).name.lower(): other.uid for other in others}
         return job_by_folder.get(self._folder.results_folder(notice).name.lower())
-
-    def _delete_old_states(self, ended: JobRecord) -> None:
-        """Delete the states of old jobs, so that a hub cannot fill the disk with them."""
-        records, _ = self._store.all()
-        open_analyses = [self._analysis(record.notice) for record in records if record.is_open]
-        in_use = {state_name(analysis.config) for analysis in open_analyses if analysis}
-        # Counted apart, or an afternoon of a project's analyses would delete the personal models of other jobs.
-        alike = [record for record in records if bool(record.project) == bool(ended.project)]
-        newest_first = [ended, *reversed(alike)]
-        ended_states = dict.fromkeys(
-            record.start.state for record in newest_first if record.start and not record.is_open
-        )
-        unused = [self._folder.state_dir / name for name in ended_states if name not in in_use]
-        existing = [folder for folder in unused if folder.is_dir()]
-        for folder in existing[KEPT_STATES:]:
-            shutil.rmtree(folder, ignore_errors=True)
