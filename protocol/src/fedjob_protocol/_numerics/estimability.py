@@ -1,6 +1,6 @@
 """Take a step of Newton's method for a regression, also when some coefficients have no estimate.
 
-The strategy Newton and the studies call `basis_of` once, and then `newton_step` with the totals of each round: the
+The strategy Newton and the studies call `basis_of` once, and then `advance` with the totals of each round: the
 *score* (the gradient of the log-likelihood) and the *information* (minus its second derivatives).
 
 A column is *aliased* if it follows from earlier ones; as in R, it is left out. With the columns intercept, ``male`` and
@@ -14,6 +14,7 @@ The *gain* of a step is the decrease of the deviance that it promises. All colum
 so that one threshold suits them all.
 """
 
+from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -26,6 +27,8 @@ FLAT: Final = 1e-9
 """A direction can be flat once its information has fallen below this share of its value at the start."""
 MAX_STEPS: Final = 80
 """The steps after which a fit counts as not converged. Following a flat direction takes dozens."""
+CONVERGED: Final = 1e-15
+"""The gain below which the estimates are final."""
 STALLED: Final = 1e-10
 """The gain below which a step that is hardly shorter than the last one comes from rounding."""
 LONGEST_STEP: Final = 5.0
@@ -45,6 +48,15 @@ class ColumnBasis(NamedTuple):
     """``(parameters, rank)``: a column for each parameter that is not aliased. The rows of aliased ones are zero."""
     causes: Floats
     """``(aliased, parameters)``: a row for each aliased parameter, with 1 for those that it follows from."""
+
+
+class Derivatives(NamedTuple):
+    """A likelihood of all sites at one point."""
+
+    loss: float
+    """Half the deviance."""
+    score: Floats
+    information: Floats
 
 
 class NewtonStep(NamedTuple):
@@ -79,6 +91,31 @@ def basis_of(information: Floats, rows: int) -> ColumnBasis:
             is_earlier = np.arange(size) < position
             causes.append((np.abs(direction) > _INVOLVED) & is_earlier)
     return ColumnBasis(directions[:, :rank], np.array(causes, dtype=float).reshape(len(causes), size))
+
+
+def advance(
+    memory: Mapping[str, Any], parameters: Floats, derivatives: Derivatives, rows: int, *, is_least_squares: bool
+) -> dict[str, Any]:
+    """Return the entries of a fit's memory that change: for a halved step, for the result, or for a new step.
+
+    The memory begins with `ColumnBasis`. ``at`` are the parameters of the next evaluation, and ``accepted`` the last
+    that lowered the ``loss``. Only the result has ``estimate``, ``covariance`` and ``flat``.
+    """
+    loss, score, information = derivatives
+    is_first = "loss" not in memory
+    if not is_first and not is_least_squares:
+        rounding = 1e-10 * (rows + abs(memory["loss"]))
+        if loss > memory["loss"] + rounding:  # the last step went too far
+            return {"at": (parameters + memory["accepted"]) / 2}
+
+    change, gain, covariance, flat = newton_step(memory["directions"], score, information)
+    has_converged = gain < CONVERGED or has_stalled(gain, memory.get("gain", np.inf))
+    is_final = not is_first if is_least_squares else has_converged  # least squares needs one more for its residuals
+    if is_final:
+        return {"at": parameters, "estimate": parameters + change, "loss": loss, "covariance": covariance, "flat": flat}
+    if not is_least_squares:
+        change = capped(change, parameters)
+    return {"at": parameters + change, "accepted": parameters, "loss": loss, "gain": gain}
 
 
 def newton_step(directions: Floats, score: Floats, information: Floats) -> NewtonStep:

@@ -46,6 +46,8 @@ class StudyInput(Message):
     """True for the time of follow-up, whose length differs between sites by design."""
     named_values: tuple[Line, ...] = ()
     """The values for which the subset tests this column."""
+    may_be_excluded: bool = False
+    """True in a project, which describes all rows, if the subset reads the input and so may leave out its codes."""
 
 
 class InputUse(NamedTuple):
@@ -69,7 +71,8 @@ def plan_inputs(selections: Mapping[str, Selection], *, is_in_project: bool = Fa
     for uses in found.values():
         models, alike, nodes = zip(*uses, strict=True)
         named_values = tuple(dict.fromkeys(value for each in alike for value in each.named_values))
-        joined[alike[0].model_copy(update={"named_values": named_values})] = InputUse(nodes[0], models)
+        facts = {"named_values": named_values, "may_be_excluded": all(each.may_be_excluded for each in alike)}
+        joined[alike[0].model_copy(update=facts)] = InputUse(nodes[0], models)
     return joined
 
 
@@ -85,7 +88,10 @@ def study_inputs(selection: Selection, *, is_in_project: bool = False) -> dict[S
             named_values = tuple(dict.fromkeys(_named_values(subset, node)))
         name = node.name if node.kind == "Column" else node.text
         is_time = node.columns <= follow_up  # it reads no other column
-        study_input = StudyInput(kind=kind, name=name, is_time=is_time, named_values=named_values)
+        may_be_excluded = is_in_project and subset is not None and not subset.columns.isdisjoint(node.columns)
+        study_input = StudyInput(
+            kind=kind, name=name, is_time=is_time, named_values=named_values, may_be_excluded=may_be_excluded
+        )
         inputs[study_input] = node
     return inputs
 

@@ -67,7 +67,7 @@ class StudySettings(Message):
     positive: Annotated[tuple[bool | int | float | _Name, ...], Field(max_length=1000)] = ()
     """The values of the outcome that count as the event (Study)."""
     robust: StrictBool = False
-    """Use robust standard errors, of the type HC0 (Study)."""
+    """Use robust standard errors, of the type HC0, which a Poisson model always has (Study)."""
     site_estimates: StrictBool = False
     """Also estimate the effect of `by` at each site. Secure aggregation does not hide these estimates (Study)."""
     time_grid: Annotated[Number, Field(gt=0, le=1e15)] | None = None
@@ -102,6 +102,15 @@ class StudySettings(Message):
     def family(self) -> ModelTraits:
         """The traits of the stated `model`."""
         return family_traits(self.model)
+
+    @property
+    def has_robust_errors(self) -> bool:
+        """True if the errors come from the sandwich estimator, even without clusters.
+
+        Real counts nearly always vary more than a Poisson model assumes.
+        """
+        family = self.family
+        return self.robust or bool(self.propensity) or family.has_poisson_variance or family.models_subdistribution
 
     @property
     def has_dot(self) -> bool:

@@ -26,8 +26,6 @@ MAX_NOTE_BYTES: Final = 256 << 10
 COUNTED: Final = "fedjob.counted"
 """With ``keeps_memory``, an array by client: the last round in which its answer counted, or 0. A client takes its
 memory from that round, so an answer that came too late leaves no trace."""
-_RELEASED_KEYS: Final = {f"{NOTE_PREFIX}newton": "fedjob.newton"}
-"""The keys that earlier releases gave some notes. They stay, since another key would change a checkpoint's digest."""
 
 
 def restored(
@@ -43,10 +41,6 @@ def restored(
         # The checkpoint is not the previous round's: the job has gone back to its best model. Clients do not have
         # their memory of that time, so the algorithm starts again with only the model.
         return State(round=number, model=model, preparation=preparation), {}
-    metadata = dict(metadata)
-    for note_key, released_key in _RELEASED_KEYS.items():
-        if released_key in metadata:
-            metadata[note_key] = metadata[released_key]
     notes = {key.removeprefix(NOTE_PREFIX): text for key, text in metadata.items() if key.startswith(NOTE_PREFIX)}
     counted = {}
     if traits.keeps_memory and COUNTED in arrays:
@@ -85,5 +79,4 @@ def _notes_as_metadata(notes: Mapping[str, str]) -> dict[str, str]:
     are_strings = all(isinstance(text, str) for text in texts)
     if not are_strings or sum(len(str(text).encode()) for text in texts) > MAX_NOTE_BYTES:
         raise AlgorithmError(f"update: notes must be strings of {MAX_NOTE_BYTES} bytes at most; put numbers in arrays")
-    prefixed = {NOTE_PREFIX + name: text for name, text in notes.items()}
-    return {_RELEASED_KEYS.get(key, key): text for key, text in prefixed.items()}
+    return {NOTE_PREFIX + name: text for name, text in notes.items()}

@@ -15,7 +15,7 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import basis_of, newton_step
 from fedjob_protocol._schemas.study_result import Effect
-from fedjob_protocol._tables.columns import spread
+from fedjob_protocol._tables.columns import filled_columns, spread
 from fedjob_protocol._tables.level_counts import rows_by_level
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import ColumnSummary, SiteSummary, TableSurvey
@@ -42,6 +42,10 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
     if preparation is None or not has_intercept:
         return None
     if as_vector(state.model).any():  # the sums give cross-products only where all coefficients are 0
+        return None
+    if preparation.class_weights and preparation.has_clusters:  # the variance then has no sums over single rows
+        return None
+    if filled_columns(survey.sites):  # the model reports no effects
         return None
     if len(sites) < 2 or all(site.is_partition for site in sites):
         return None
@@ -77,7 +81,8 @@ def _cross_products(sums: Mapping[str, Floats], preparation: Preparation, sites:
         # the variance. The weights cancel, since (no + yes) w - w² = no yes for both w = no and w = yes.
         no, yes = preparation.class_weights or (1.0, 1.0)
         xy = (score + 2 * intercept_row) / yes
-        xx = 4 * ((no + yes) * information - sums.get("variance", information)) / (no * yes)
+        variance = sums["variance"] if preparation.class_weights else information
+        xx = 4 * ((no + yes) * information - variance) / (no * yes)
         yy = xy[-1]  # the sum of y, which is 0 or 1
     elif preparation.has_fixed_dispersion:
         # Counts: a row adds x (y - 1) to the score.
@@ -112,12 +117,8 @@ def _column_sums(part: ColumnSummary, feature: Feature, rows: int) -> list[float
         return [part.counted * (mean - feature.mean) / feature.scale]
     if (counts := rows_by_level(part, feature.levels, rows)) is None:
         return [np.nan]
-    # Missing values count as the usual level. The first level is the reference, and gives no input.
-    filled = [
-        count + part.missing if key == feature.usual else count
-        for key, count in zip(feature.levels, counts, strict=True)
-    ]
-    return [(count - rows * feature.mean) / feature.scale for count in filled[1:]]
+    # The first level is the reference, and gives no input.
+    return [(count - rows * feature.mean) / feature.scale for count in counts[1:]]
 
 
 def _least_squares(products: Floats, groups: Sequence[Floats], are_used: Sequence[bool]) -> list[Effect]:

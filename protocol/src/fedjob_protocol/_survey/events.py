@@ -1,4 +1,4 @@
-"""Warn if the wrong values of a yes-or-no outcome seem to count as the event.
+"""Refuse an outcome of yes and no whose event is not settled.
 
 By default the event is the value that is sorted last, which is wrong for Dead and Living. And every value that is not
 the event counts as none, even Unknown. These checks run before any model is fitted.
@@ -30,10 +30,10 @@ _ORDERED: Final = re.compile(r"[\d<>≤≥-].*")
 _CENSORING: Final = re.compile(r"cnsr|(is[ _]?)?censored", re.IGNORECASE)
 MISCOUNTED: Final = {
     "unknown": (
-        "the outcome {!r} has a value such as Unknown or 9, which counts as no event; "
-        "to leave these rows out, list it under missing in data.parameters.recode"
+        "the outcome {!r} has a value such as Unknown or 9, which would count as no event; in data.parameters.recode, "
+        "list it under missing to leave these rows out, or map it to another value under values"
     ),
-    "dead": "the outcome {!r} has several words for death, of which one counts as no event; list all in positive",
+    "dead": "the outcome {!r} has several words for death, of which one would count as no event; list all in positive",
 }
 
 
@@ -47,10 +47,10 @@ def miscounted(events: Collection[str], others: Collection[str]) -> Iterator[str
         yield "dead"
 
 
-def event_warnings(
+def event_problems(
     name: str, events: Sequence[str], others: Sequence[str], *, is_stated: bool, parameters: str = "data.parameters"
 ) -> Iterator[str]:
-    """Yield the warnings about an outcome of yes and no.
+    """Yield the reasons to refuse an outcome of yes and no.
 
     Args:
         name: The name of the outcome's column.
@@ -66,9 +66,9 @@ def event_warnings(
     if is_stated or len(events) != 1 or len(others) != 1:
         return
     if _CENSORING.fullmatch(name) and (events, others) == ([YES], [NO]):
-        yield f"the outcome {name!r} seems to mark censored rows, but these count as the events; {remedy}"
+        yield f"the outcome {name!r} seems to mark censored rows, but these would count as the events; {remedy}"
     elif not _is_plausible_event(events[0], others[0]):
-        problem = f"{events[0]!r} counts as the event, and not {others[0]!r}, only because it is sorted last"
+        problem = f"{events[0]!r} would count as the event, and not {others[0]!r}, only because it is sorted last"
         yield f"in the outcome {name!r}, {problem}; {remedy}"
 
 

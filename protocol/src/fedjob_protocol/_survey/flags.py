@@ -1,7 +1,7 @@
 """Compare the sites' tables under secure aggregation, where the operator sees only totals.
 
 Each site compares its summary with the totals in `site_flags`, and adds a 1 for each flag to a secure sum. The operator
-turns the counts into warnings in `flagged`. The blank fixes the order of the flags.
+turns the counts into findings in `flagged`. The blank fixes the order of the flags.
 
 The flags of a column, besides the values of `Sign`, which a site finds in its rows:
 
@@ -26,7 +26,7 @@ from fedjob_protocol._survey import examples, rules
 from fedjob_protocol._survey import warnings as _warnings
 from fedjob_protocol._survey.events import MISCOUNTED, miscounted
 from fedjob_protocol._survey.mismatches import Findings
-from fedjob_protocol._survey.reader_warnings import reader_warnings
+from fedjob_protocol._survey.reader_warnings import reader_warnings, split_error
 from fedjob_protocol._survey.rules import CODINGS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.columns import level_rows, spread
@@ -34,8 +34,8 @@ from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import MIN_CELL, ColumnSummary, Kind, Outcome, Sign, SiteSummary
 
 THIS_SITE: Final = "this site"
-COLUMN_FLAGS: Final = ("sparse", "constant", "varies", "meant", Sign.FILLED, Sign.MISSING_CODE)
-NUMBER_FLAGS: Final = (*COLUMN_FLAGS, "far", "nearly_far", "coding", Sign.PER_UNIT)
+COLUMN_FLAGS: Final = ("sparse", "constant", "varies", "meant", "coding", Sign.MISSING_CODE)
+NUMBER_FLAGS: Final = (*COLUMN_FLAGS, "far", "nearly_far", Sign.PER_UNIT)
 CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete")
 NEARLY_FAR: Final = 0.7
 """Sites with the same mistake pull the totals towards each other. So two sites at this share of a limit count too."""
@@ -43,26 +43,22 @@ BUCKETS: Final = 256
 """Labels that count as no, and names in ``ignore``, may differ by site. They are counted by one byte of their hash."""
 _CODING_BITS: Final = 20
 """The counts of all `CODINGS` share one entry, so that the flags take no more room than the survey's sums."""
-_READER_WARNING: Final = "0/meant"
-"""The flag for a warning of a file's reader. It reuses a flag that the outcome never raises, since a new entry would
-change the layout that older clients have."""
 _OUTCOME_POSITION: Final = 0
 _ROUNDING: Final = 1e-9
 
 
 def pooled_columns(total: SiteSummary) -> tuple[PooledColumn, ...]:
     """Return the outcome, then the other columns."""
-    return tuple(_pooled_column(part, total.rows) for part in (total.outcome, *total.columns))
+    return tuple(_pooled_column(part) for part in (total.outcome, *total.columns))
 
 
-def _pooled_column(part: ColumnSummary, all_rows: int) -> PooledColumn:
+def _pooled_column(part: ColumnSummary) -> PooledColumn:
     mean, deviation = spread([part])
     return PooledColumn(
         counted=part.counted,
         mean=mean,
         deviation=deviation,
         rows=dict(level_rows([part])) if part.kind is Kind.CATEGORY else {},
-        has_many_gaps=rules.has_many_gaps(part.missing, all_rows),
     )
 
 
@@ -76,7 +72,8 @@ def _bucket(key: str) -> int:
 
 def flag_layout(blank: SiteSummary) -> list[str]:
     """Return the names of all flags. Those of a column begin with its position, which is 0 for the outcome."""
-    names = ["own_file", "repeated", "time_code", *(f"absent/{level.key}" for level in blank.outcome.levels)]
+    names = ["own_file", "reader", "repeated", "split", "time_code", "empty_event"]
+    names += [f"absent/{level.key}" for level in blank.outcome.levels]
     names += [f"unmatched/{bucket}" for bucket in range(BUCKETS)]
     names += [
         f"{position}/{flag}"
@@ -95,7 +92,7 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
     entries = dict.fromkeys(raised, 1)
     lines = [line for line in raised.values() if line]
     if of_reader := reader_warnings(summary):
-        entries[_READER_WARNING] = 1
+        entries["reader"] = 1
         lines += [f"{THIS_SITE}: {warning}" for warning in of_reader]
     column_keys = [part.key for part in summary.columns]
     meant = {near for key in summary.unmatched or () for near in near_names(key, column_keys)}
@@ -112,7 +109,11 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
         entries |= {f"{position}/{flag}": flags[flag] for flag in _flags_of(part) if flag in flags}
         # A site cannot know whether the column varies at another one, so its warnings assume that.
         sites_by_flag = dict.fromkeys([*flags, "varies"], THIS_SITE)
-        lines += [*_warnings.own_faults(name, summary, sites_by_flag), *distance_warnings.values()]
+        if "sparse" in flags:
+            lines.append(_warnings.sparse(THIS_SITE, name, summary))
+        if Sign.MISSING_CODE in flags:
+            lines.append(_warnings.missing_code(THIS_SITE, name))
+        lines += distance_warnings.values()
         lines += _warnings.differences(name, _describe_levels(total, THIS_SITE), sites_by_flag, lacking=0)
     return entries, lines
 
@@ -132,6 +133,10 @@ def _table_flags(summary: SiteSummary, outcome: PooledColumn) -> Iterator[tuple[
             yield f"absent/{key}", _warnings.absent(THIS_SITE, repr(summary.outcome.name), [key])
     if summary.repeated:
         yield "repeated", _warnings.repeated(THIS_SITE, [*map(repr, summary.repeated)], summary.design)
+    if summary.split_column and not summary.design.data_set:
+        yield "split", split_error(THIS_SITE, f"column {summary.split_column!r}")
+    if rules.has_sign(summary.label, Sign.EMPTY_EVENT):
+        yield "empty_event", _warnings.empty_event(THIS_SITE, repr(summary.label.name))
     if summary.time and rules.has_sign(summary.time, Sign.MISSING_CODE):
         yield "time_code", _warnings.missing_code(THIS_SITE, repr(summary.time.name))
 
@@ -201,18 +206,24 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         by_column[name] = raised
         if position != _OUTCOME_POSITION and raised.get("meant") == sites:
             meant.append(name)
-        findings.warnings += _warnings.own_faults(name, blank, dict.fromkeys(raised, SOME_SITE))
-        if counts["own_file"]:  # otherwise the sites partition one file, and differ by design
-            findings.warnings += _differences(name, total, raised)
-    findings.warnings += _warnings.filled(by_column)
+        if "sparse" in raised:
+            findings.warnings.append(_warnings.sparse(SOME_SITE, name, blank))
+        if Sign.MISSING_CODE in raised:  # it explains a distant mean
+            findings.errors.append(_warnings.missing_code(SOME_SITE, name))
+        elif counts["own_file"]:  # otherwise the sites partition one file, and differ by design
+            _judge_differences(findings, name, total, raised)
     findings.notes += _warnings.per_unit(by_column, design)
     if blank.time and counts["time_code"]:
-        findings.warnings.append(_warnings.missing_code(SOME_SITE, repr(blank.time.name)))
-    if counts[_READER_WARNING]:
+        findings.errors.append(_warnings.missing_code(SOME_SITE, repr(blank.time.name)))
+    if counts["empty_event"]:
+        findings.errors.append(_warnings.empty_event(SOME_SITE, repr(blank.label.name)))
+    if counts["repeated"]:
+        findings.errors.append(_warnings.repeated(SOME_SITE, names=(), design=design))
+    if counts["split"]:
+        findings.errors.append(split_error(SOME_SITE, "a column"))
+    if counts["reader"]:
         problem = "the data may not be read as they are meant"
         findings.warnings.append(f"{SOME_SITE}: {problem}; that site's log has the warning")
-    if counts["repeated"]:
-        findings.warnings.append(_warnings.repeated(SOME_SITE, names=(), design=design))
     if any(counts[f"unmatched/{bucket}"] == sites for bucket in range(BUCKETS)):
         findings.warnings.append(_warnings.unmatched("a name", meant))
     return findings
@@ -221,7 +232,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
 def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
     findings = Findings()
     label = repr(blank.label.name)
-    findings.warnings += [text.format(blank.label.name) for kind, text in MISCOUNTED.items() if counts.get(kind)]
+    findings.errors += [text.format(blank.label.name) for kind, text in MISCOUNTED.items() if counts.get(kind)]
     if not counts["own_file"]:
         return findings
     if sites_with_negatives := counts.get("negative"):
@@ -230,7 +241,7 @@ def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
             findings.errors.append(f"the label {label} is coded differently: {_warnings.NO_COMMON_NEGATIVE}")
         elif any(0 < count <= counts["no_events"] for count in sites_per_label):
             # Perhaps only the sites without events have this label, as their word for the event.
-            findings.warnings.append(_warnings.missed_events(SOME_SITE, label))
+            findings.errors.append(_warnings.missed_events(SOME_SITE, label))
     if absent := [level.name for level in blank.outcome.levels if counts[f"absent/{level.key}"]]:
         if blank.design.data_set:  # images or texts
             findings.warnings.append(examples.absent(SOME_SITE, blank.design, absent))
@@ -239,18 +250,18 @@ def _label_findings(blank: SiteSummary, counts: Mapping[str, int]) -> Findings:
     return findings
 
 
-def _differences(name: str, total: PooledColumn, raised: Mapping[str, int]) -> Iterator[str]:
-    """Yield the warnings about how sites differ in a column, given the total of each flag that was raised."""
+def _judge_differences(findings: Findings, name: str, total: PooledColumn, raised: Mapping[str, int]) -> None:
+    """Add the findings about how sites differ in a column, given the total of each flag that was raised."""
     packed = raised.get("coding", 0)
     codings = []
     for coding in CODINGS:
         packed, sites_with_coding = divmod(packed, 1 << _CODING_BITS)
         if sites_with_coding:
             codings.append(coding)
-    is_far = "far" in raised or raised.get("nearly_far", 0) > 1
     if line := _warnings.other_codes(name, dict.fromkeys(codings, "one or more sites")):
-        yield line
-    elif is_far and Sign.MISSING_CODE not in raised:  # a code such as 999 explains it, and has its own warning
-        yield _warnings.far(SOME_SITE, name)
+        findings.errors.append(line)
+        return
+    if "far" in raised or raised.get("nearly_far", 0) > 1:
+        findings.warnings.append(_warnings.far(SOME_SITE, name))
     sites = dict.fromkeys(raised, SOME_SITE)
-    yield from _warnings.differences(name, _describe_levels(total, SOME_SITE), sites, raised.get("lacks", 0))
+    findings.warnings += _warnings.differences(name, _describe_levels(total, SOME_SITE), sites, raised.get("lacks", 0))

@@ -18,11 +18,11 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey import examples as _examples
 from fedjob_protocol._survey import open_label, rules
 from fedjob_protocol._survey import warnings as _warnings
-from fedjob_protocol._survey.events import event_warnings
-from fedjob_protocol._survey.reader_warnings import reader_warnings
+from fedjob_protocol._survey.events import event_problems
+from fedjob_protocol._survey.reader_warnings import reader_warnings, split_error
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import RECODE, leave_out
-from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import (
     MIN_CELL,
@@ -39,9 +39,6 @@ from fedjob_protocol._tables.summary import (
     SurveyedSite,
 )
 
-FAR_MEAN: Final = rules.FAR_MEAN
-FAR_SPREAD: Final = rules.FAR_SPREAD
-OTHER_UNIT: Final = rules.OTHER_UNIT
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
 _SETTINGS: Final = {
     "data_set": "the data set",
@@ -87,12 +84,13 @@ def _compare_labels(findings: Findings, sites: Sequence[SurveyedSite], model: st
             findings.warnings.append(f"{holding}: the analysis lacks the rows that heldOut or testPath holds out")
         findings.errors += _unmatched_positive(sites, design)
     elif design.outcome is Outcome.VALUES:
-        findings.warnings += _flag_warnings(labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
+        _judge_flags(findings, labels, sites[0].summary, _flags(sites, labels), are_apart=are_apart)
     elif problem := _label_problem(sites, labels, model, are_apart=are_apart):
         findings.errors.append(f"the label {_name(labels)} has {_describe_levels(labels)}: {problem}")
     else:
-        findings.warnings += _event_warnings(labels, design, model)
+        findings.errors += _event_problems(labels, design, model)
         if are_apart:
+            findings.errors += _missed_events(sites)
             findings.warnings += _absent_classes(sites)
     findings.warnings += open_label.warnings(sites)
     findings.notes += open_label.notes(sites)
@@ -120,8 +118,8 @@ def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: st
             flags = _flags(sites, column)
             flags_by_column[_name(column)] = flags
             findings.warnings += _column_warnings(sites, column)
-            findings.warnings += _flag_warnings(column, sites[0].summary, flags, are_apart=are_apart)
-    findings.warnings += _warnings.filled(flags_by_column)
+            _judge_flags(findings, column, sites[0].summary, flags, are_apart=are_apart)
+    findings.errors += _table_errors(sites)
     findings.warnings += _table_warnings(sites, columns, model)
     findings.notes += _warnings.per_unit(flags_by_column, design)
 
@@ -201,21 +199,33 @@ def _unknown_references(sites: Sequence[SurveyedSite], columns: Mapping[str, ByS
         yield f"data.parameters.reference: {level!r} is no common value of {key!r}; {remedy}"
 
 
-def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
+def _table_errors(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    design = sites[0].summary.design
     times = {site.name: site.summary.time for site in sites if site.summary.time}
     if coded := _sites_where(times, lambda part: rules.has_sign(part, Sign.MISSING_CODE)):
         yield _warnings.missing_code(coded, _name(times))
+    labels = {site.name: site.summary.label for site in sites}
+    if empty := _sites_where(labels, lambda part: rules.has_sign(part, Sign.EMPTY_EVENT)):
+        yield _warnings.empty_event(empty, _name(labels))
     if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
         names = sorted({repr(key) for keys in repeating.values() for key in keys})
-        yield _warnings.repeated(shortened([*repeating], 5), names, sites[0].summary.design)
+        yield _warnings.repeated(shortened([*repeating], 5), names, design)
+    splits = [(key, site.name) for site in sites if (key := site.summary.split_column) and not design.data_set]
+    yield from (split_error(names, f"column {key!r}") for key, names in _sites_by_text(splits))
+
+
+def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
+    if model_traits(model).is_regression:
+        rows = sum(site.summary.rows for site in sites)
+        gaps = {_name(column): sum(part.missing for part in column.values()) for column in filled_columns(sites)}
+        if names := [name for name, missing in gaps.items() if rules.has_many_gaps(missing, rows)]:
+            yield _warnings.filled(names)
     # patient_rows is positive if patients have several rows, and None if a site has not named their column.
     grouped = [site.name for site in sites if site.summary.patient_rows]
-    ungrouped = [site.name for site in sites if site.summary.patient_rows is None and site.name not in repeating]
+    ungrouped = [site.name for site in sites if site.summary.patient_rows is None and not site.summary.repeated]
     is_table = not sites[0].summary.design.data_set
     if grouped and ungrouped and is_table:
         yield _warnings.without_group(shortened(ungrouped, 5), shortened(grouped, 5))
-    if model_traits(model).is_regression and grouped:
-        yield _warnings.DEPENDENT_ROWS
     ignored_but_absent = [set(site.summary.unmatched or ()) for site in sites]
     for key in sorted(set.intersection(*ignored_but_absent)):
         yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])
@@ -270,28 +280,31 @@ def _weight_problem(design: Design, classes: set[str]) -> str | None:
     return f"classWeights names {unknown[0]!r}; use the classes {shortened(in_order(classes), 8)}" if unknown else None
 
 
-def _event_warnings(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
+def _event_problems(labels: BySite, design: Design, model: str | None) -> Iterator[str]:
     name = next(iter(labels.values())).name
     reported = in_order(level_rows(labels.values()))
     if design.positive is not None:
         others = [key for key in reported if key not in design.positive]
-        yield from event_warnings(name, design.positive, others, is_stated=True)
+        yield from event_problems(name, design.positive, others, is_stated=True)
         return
     traits = model_traits(model)
     classes = design.classes or reported
     is_binary = traits.is_binary or (traits.has_open_label and len(classes) == 2)
     if design.outcome is Outcome.SURVIVAL or is_binary:
-        yield from event_warnings(name, events=classes[1:], others=classes[:1], is_stated=False)
+        yield from event_problems(name, events=classes[1:], others=classes[:1], is_stated=False)
+
+
+def _missed_events(sites: Sequence[SurveyedSite]) -> Iterator[str]:
+    without_events = {site.name: site.summary.label for site in sites if rules.may_miss_events(site.summary)}
+    elsewhere = level_rows(site.summary.label for site in sites if site.name not in without_events)
+    if having := _sites_where(without_events, lambda part: any(level.key not in elsewhere for level in part.levels)):
+        yield _warnings.missed_events(having, _name(without_events))
 
 
 def _absent_classes(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     outcomes = {site.name: site.summary.outcome for site in sites}
     names = {level.key: level.name for part in outcomes.values() for level in part.levels}
     pooled = level_rows(outcomes.values())
-    without_events = {site.name: site.summary.label for site in sites if rules.may_miss_events(site.summary)}
-    elsewhere = level_rows(site.summary.label for site in sites if site.name not in without_events)
-    if having := _sites_where(without_events, lambda part: any(level.key not in elsewhere for level in part.levels)):
-        yield _warnings.missed_events(having, _name(outcomes))
     for site in sites:
         if absent := in_order(rules.lacking(site.summary, site.summary.outcome, pooled)):
             yield _warnings.absent(site.name, _name(outcomes), [names[key] for key in absent])
@@ -378,9 +391,7 @@ def _pooled(column: BySite) -> PooledColumn:
 
 def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
     """Return the names of the sites by flag."""
-    missing = sum(part.missing for part in column.values())
-    rows = sum(site.summary.rows for site in sites)
-    total = _pooled(column)._replace(has_many_gaps=rules.has_many_gaps(missing, rows))
+    total = _pooled(column)
     flags: dict[str, list[str]] = {}
     for site in sites:
         for flag in rules.column_flags(site.summary, column[site.name], total):
@@ -388,21 +399,25 @@ def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]
     return flags
 
 
-def _flag_warnings(
-    column: BySite, summary: SiteSummary, flags: Mapping[str, list[str]], *, are_apart: bool
-) -> Iterator[str]:
+def _judge_flags(
+    findings: Findings, column: BySite, summary: SiteSummary, flags: Mapping[str, list[str]], *, are_apart: bool
+) -> None:
     name = _name(column)
     sites = {flag: shortened(names, 5) for flag, names in flags.items()}
-    yield from _warnings.own_faults(name, summary, sites)
+    if "sparse" in sites:
+        findings.warnings.append(_warnings.sparse(sites["sparse"], name, summary))
+    if Sign.MISSING_CODE in sites:  # it moves mean and spread, so these are not compared
+        findings.errors.append(_warnings.missing_code(sites[Sign.MISSING_CODE], name))
+        return
     if not are_apart:
         return
     codings = {coding: [site for site, part in column.items() if part.coding == coding] for coding in CODINGS}
     if line := _warnings.other_codes(name, {coding: shortened(names, 5) for coding, names in codings.items() if names}):
-        yield line
-    elif Sign.MISSING_CODE not in flags:  # such a code moves mean and spread
-        yield from _far_numbers(column, summary.design)
+        findings.errors.append(line)
+        return
+    findings.warnings += _far_numbers(column, summary.design)
     values = _describe_levels({site: part for site, part in column.items() if part.levels}, least=MIN_CELL)
-    yield from _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
+    findings.warnings += _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
 
 
 def _far_numbers(column: BySite, design: Design) -> Iterator[str]:

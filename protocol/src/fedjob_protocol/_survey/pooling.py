@@ -65,7 +65,9 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     preparation = None
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
-        preparation = _preparation(sites, columns, model).model_copy(update={"width": sites[0].summary.width})
+        has_clusters = model_traits(model).is_regression and any(site.summary.patient_rows for site in sites)
+        facts = {"width": sites[0].summary.width, "has_clusters": has_clusters}
+        preparation = _preparation(sites, columns, model).model_copy(update=facts)
         is_table = not preparation.design.data_set
         needs_inputs = is_table and preparation.design.outcome is not Outcome.NONE
         used = {feature.key for feature in preparation.inputs}

@@ -45,7 +45,7 @@ ENOUGH_ROWS: Final = 20
 FREQUENT: Final = 0.02
 """The share of all rows that a value needs before its absence counts, among more than four values."""
 MANY_GAPS: Final = 0.05
-"""The share of missing values from which filling them deserves a warning."""
+"""The share of missing values from which their treatment matters."""
 FEW_LEVELS: Final = 8
 """The most levels that every site is expected to have. With more, it is normal that a site lacks some."""
 CODINGS: Final = (*((low, low + steps) for steps in range(1, 6) for low in (0, 1)), (-1, 1))
@@ -60,7 +60,6 @@ class PooledColumn(NamedTuple):
     deviation: Annotated[float, Field(ge=0, le=LARGEST)]
     rows: Annotated[dict[Key, Count], Field(max_length=MAX_LEVELS)]
     """The number of rows with each value of a category."""
-    has_many_gaps: bool = False
 
 
 class Sample(NamedTuple):
@@ -72,7 +71,7 @@ class Sample(NamedTuple):
 
 
 def has_many_gaps(missing: int, rows: int) -> bool:
-    """Return whether filling the gaps of all sites can move estimates noticeably."""
+    """Return whether so many values are missing that their treatment can move estimates noticeably."""
     return missing >= max(MIN_CELL, MANY_GAPS * rows)
 
 
@@ -177,8 +176,6 @@ def column_flags(summary: SiteSummary, part: ColumnSummary, total: PooledColumn)
     has_true_gaps = not summary.design.has_several_samples
     if has_true_gaps and 2 * part.missing > summary.rows and part.missing >= 2 * MIN_CELL:
         yield "sparse"
-    if total.has_many_gaps and has_sign(part, Sign.FILLED):
-        yield Sign.FILLED
     yield from (sign for sign in (Sign.MISSING_CODE, Sign.PER_UNIT) if has_sign(part, sign))
     is_category = bool(total.rows)
     if is_category:

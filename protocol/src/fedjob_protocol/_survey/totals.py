@@ -15,6 +15,7 @@ from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import (
     MAX_NOTES,
+    MAX_PATIENT_ROWS,
     Basis,
     ColumnSummary,
     Kind,
@@ -36,13 +37,8 @@ FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
 ones; and those at each degree to which the column gives the label away (`Leak`)."""
 _SAMPLE_COUNTS: Final = ("rows", "outside_subset", "incomplete", "withdrawn")
 _MAX_COUNT: Final = 1 << 53
-_PATIENT_ROWS: Final = "outcome/unlisted"
-"""The entry for `SiteSummary.patient_rows`, the rows that a report takes for one patient.
-
-A new entry would change the layout that older clients have. So it uses the higher bits of a flag that nobody reads.
-"""
-_SITE_BITS: Final = 14
-"""The width of each counter of sites in that entry. Counter 0 is the flag; 1, 2, 3, ... are for 1, 2, 4, ... rows."""
+_PATIENT_ROWS: Final = {1 << power: f"patient_rows/{1 << power}" for power in range(MAX_PATIENT_ROWS.bit_length())}
+"""For each value of `SiteSummary.patient_rows`: the entry that counts the sites with it."""
 
 
 def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
@@ -57,7 +53,7 @@ def places(summary: SiteSummary) -> Iterator[tuple[str, ColumnSummary]]:
 
 def survey_layout(blank: SiteSummary) -> list[str]:
     """Return the entries of the vector in order."""
-    names: list[str] = list(COUNTS)
+    names = [*COUNTS, *_PATIENT_ROWS.values()]
     if blank.design.data_set:  # images or texts
         names.append(UNREADABLE)
     names += sample_figures(blank)
@@ -90,16 +86,7 @@ def _total_sample(blank: SampleCounts, totals: Mapping[str, int]) -> SampleCount
 
 def with_patient_rows(figures: dict[str, int], patient_rows: int | None) -> dict[str, int]:
     """Return a site's vector with `SiteSummary.patient_rows`, in a form whose sum shows the largest one."""
-    if not patient_rows:
-        return figures
-    counter = patient_rows.bit_length()  # patient_rows is a power of two
-    return figures | {_PATIENT_ROWS: 1 << (_SITE_BITS * counter)}
-
-
-def _patient_rows(totals: Mapping[str, int]) -> int | None:
-    """Return the largest value that a site has given to `with_patient_rows`."""
-    highest_counter = (totals[_PATIENT_ROWS].bit_length() - 1) // _SITE_BITS
-    return 1 << (highest_counter - 1) if highest_counter > 0 else None
+    return figures | {_PATIENT_ROWS[patient_rows]: 1} if patient_rows else figures
 
 
 def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
@@ -108,7 +95,7 @@ def total_summary(blank: SiteSummary, totals: Mapping[str, int]) -> SiteSummary:
     time = None if blank.time is None else others.pop(0)
     counts: dict[str, object] = {name: _clamped_count(totals[name]) for name in COUNTS}
     counts[UNREADABLE] = _clamped_count(totals.get(UNREADABLE, 0)) or None
-    counts["patient_rows"] = _patient_rows(totals)
+    counts["patient_rows"] = max((rows for rows, name in _PATIENT_ROWS.items() if totals.get(name)), default=None)
     if blank.sample:
         counts["sample"] = _total_sample(blank.sample, totals)
     return blank.model_copy(

@@ -1,9 +1,9 @@
-"""Word the warnings about sites whose tables differ, alike with and without secure aggregation.
+"""Word the warnings and errors about sites whose tables differ, alike with and without secure aggregation.
 
 ``sites`` is a list of names as text, or `SOME_SITE` if secure aggregation hides them. Some functions take such a text
 for each flag. The ``name`` of a column comes with its quotes.
 
-Reports print these warnings, so they quote no rare value.
+Reports print them, so they quote no rare value.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -18,12 +18,8 @@ RECODE: Final = "data.parameters.recode"
 NAME_LABELS: Final = f"map them with {RECODE}, or list all labels in data.parameters.classes"
 NO_COMMON_NEGATIVE: Final = f"the sites have no label in common that counts as no; {NAME_LABELS}"
 CHECK_UNIT: Final = f"check its unit and its codes, which {RECODE} can convert"
-DEPENDENT_ROWS: Final = (
-    "patients have several rows, which the intervals of the coefficients take as independent; for valid ones, use a "
-    "formula with cluster()"
-)
-_OFFER_IDENTIFIER: Final = "cluster() needs `fedjob-client set data.NAME.offer.COLUMN.kind=Identifier` at each site"
 _AS_GAP: Final = f"list it under missing in {RECODE}"
+GAP_OR_VALID: Final = f"in {RECODE}, list it under missing, or under valid if it is a true value"
 
 
 def leave_out(design: Design) -> str:
@@ -31,21 +27,22 @@ def leave_out(design: Design) -> str:
     return "name the formula's terms without it" if design.has_formula else "list it in data.parameters.ignore"
 
 
-def own_faults(name: str, summary: SiteSummary, sites: Mapping[str, str]) -> Iterator[str]:
-    """Describe the faults of a column that need no comparison between sites, given the sites by flag."""
-    if "sparse" in sites:
-        design = summary.design
-        fills = design.outcome is not Outcome.NONE and not summary.keeps_gaps
-        remedy = f", and filling them can bias the model; {leave_out(design)}" if fills else ""
-        yield f"{sites['sparse']}: column {name} is missing in most rows{remedy}"
-    if Sign.MISSING_CODE in sites:
-        yield missing_code(sites[Sign.MISSING_CODE], name)
+def sparse(sites: str, name: str, summary: SiteSummary) -> str:
+    """Describe a column that is mostly empty."""
+    fills = summary.design.outcome is not Outcome.NONE and not summary.keeps_gaps
+    remedy = f", and filling them can bias the model; {leave_out(summary.design)}" if fills else ""
+    return f"{sites}: column {name} is missing in most rows{remedy}"
 
 
 def missing_code(sites: str, name: str) -> str:
     """Describe a number that seems to be a code for a missing value."""
-    problem = "has a number such as 9, 999 or -99 far from all its others"
-    return f"{sites}: column {name} {problem}; if that stands for a missing value, {_AS_GAP}"
+    return f"{sites}: column {name} has a number such as 9, 999 or -99 far from all its others; {GAP_OR_VALID}"
+
+
+def empty_event(sites: str, name: str) -> str:
+    """Describe the rows of a survival model that have a time, but no event."""
+    problem = f"column {name} is empty in many rows that have a time, which may be the censored ones"
+    return f'{sites}: {problem}; in {RECODE}, give them a value with values: {{"": 0}}, or drop them with missing: [""]'
 
 
 def differences(name: str, values: str, sites: Mapping[str, str], lacking: int) -> Iterator[str]:
@@ -67,7 +64,7 @@ def other_codes(name: str, sites: Mapping[tuple[int, int], str]) -> str | None:
             is_range = high - low > 1 and low >= 0  # -1 and 1 are two codes
             codes = f"{low} to {high}" if is_range else f"{low} and {high}"
             listed.append(f"{codes} at {sites[low, high]}")
-    remedy = f"if they mean the same, map them with {RECODE}"
+    remedy = f"in {RECODE}, map them under values, or list all codes under valid if they mean the same everywhere"
     return f"column {name} seems to have the codes {', but '.join(listed)}; {remedy}" if listed else None
 
 
@@ -84,14 +81,13 @@ def absent(sites: str, name: str, classes: Sequence[str]) -> str:
 def missed_events(sites: str, name: str) -> str:
     """Describe sites that may have another word for the event."""
     problem = f"no row counts as the event, and the label {name} has other values than elsewhere"
-    return f"{sites}: {problem}; if one means the event, add it to data.parameters.positive, or map it with {RECODE}"
+    return f"{sites}: {problem}; if one means the event, add it to data.parameters.positive; otherwise {NAME_LABELS}"
 
 
-def filled(flags: Mapping[str, Collection[str]]) -> Iterator[str]:
-    """Describe the columns with many gaps that have no warning of their own, given the flags by column."""
-    if names := [name for name, raised in flags.items() if Sign.FILLED in raised and "sparse" not in raised]:
-        problem = f"the missing values in {shortened(names, 10)} are filled with the mean or the most frequent value"
-        yield f"{problem}, which can bias every estimate; to fit the complete rows, use a formula, or missing: Drop"
+def filled(names: Sequence[str]) -> str:
+    """Describe the inputs of a regression that have many gaps."""
+    problem = f"the missing values in {shortened(names, 10)} are filled, so the model only predicts"
+    return f"{problem}, and reports no effects; to get these from the complete rows, use a formula, or missing: Drop"
 
 
 def per_unit(flags: Mapping[str, Collection[str]], design: Design) -> Iterator[str]:
@@ -104,15 +100,12 @@ def per_unit(flags: Mapping[str, Collection[str]], design: Design) -> Iterator[s
 def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     """Describe patients with several rows. ``names`` are the columns of their ids; none under secure aggregation."""
     column = f"column {shortened(names, 3)}" if names else "a column of identifiers"
-    if design.data_set:  # images or texts
-        problem = f"{column} repeats, so a patient may be both trained on and held out, which makes metrics too good"
-        return f"{sites}: {problem}; name it in data.parameters.group"
-    problem = f"{column} repeats, so patients seem to have several rows, which count as independent"
-    if design.has_formula:
-        remedy = "add cluster() of that column to the formula, or select one row of each with a subset"
-        return f"{sites}: {problem}; for valid intervals, {remedy}; in a federation, {_OFFER_IDENTIFIER}"
-    remedy = "name it in data.parameters.group, and for valid intervals use a formula with cluster()"
-    return f"{sites}: {problem}, and make held-out metrics too good; {remedy}"
+    harm = "make the intervals too narrow" if design.has_formula else "be both trained on and held out"
+    problem = f"{column} repeats, so patients seem to have several rows, which would {harm}"
+    remedy = "name it in data.parameters.group (a site does that in its policy)"
+    if not design.data_set:
+        remedy += ", or if it identifies no patients, list it in both categorical and ignore"
+    return f"{sites}: {problem}; {remedy}"
 
 
 def without_group(sites: str, others: str) -> str:

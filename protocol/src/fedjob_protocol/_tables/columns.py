@@ -44,6 +44,12 @@ def is_left_out(column: BySite) -> bool:
     return bool(kinds & UNUSABLE) or kinds == {Kind.EMPTY}
 
 
+def filled_columns(sites: Sequence[SurveyedSite]) -> list[BySite]:
+    """Return the inputs in which a model that cannot take gaps has some filled."""
+    columns = (column for column in by_column(sites).values() if not is_left_out(column))
+    return [column for column in columns if any(part.missing for part in column.values())]
+
+
 def level_rows(parts: Iterable[ColumnSummary]) -> Counter[str]:
     """Add up the rows of each level. A site does not report its rare levels, so their rows are not included."""
     counts = Counter[str]()

@@ -59,3 +59,5 @@ class Fit(Answer):
     """The coefficients that the rows do not determine. If a penalty gives them values, these are in `estimates`."""
     doubt: ShortText | None = Field(default=None, exclude_if=is_absent)
     """A reason not to trust the estimates or their errors."""
+    is_robust: bool = Field(default=False, exclude_if=is_absent)
+    """True if the standard errors come from the sandwich estimator."""

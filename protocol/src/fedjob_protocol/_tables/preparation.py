@@ -70,6 +70,13 @@ class Preparation(Answer):
     is_raw: bool = Field(default=False, exclude_if=is_absent)
     """True for trees: each column is one input, a number in its unit or a position among the levels.
     Missing values are not filled."""
+    has_clusters: bool = Field(default=False, exclude_if=is_absent)
+    """True for a regression in which some patients have several rows."""
+
+    @property
+    def has_robust_errors(self) -> bool:
+        """True if a regression's errors cannot rest on its likelihood: with clusters, counts or class weights."""
+        return self.has_clusters or self.has_fixed_dispersion or bool(self.class_weights)
 
     def feature(self, column: str) -> Feature:
         """Return a column by its name, whatever its letter case and blanks; raise `ValueError` if the job has none."""

@@ -29,6 +29,7 @@ MAX_KEY: Final = 253
 MAX_COLUMNS: Final = 2000
 MAX_LEVELS: Final = 1000
 MAX_NOTES: Final = 100
+MAX_PATIENT_ROWS: Final = 1 << 15
 YES: Final = "1"
 NO: Final = "0"
 
@@ -75,8 +76,8 @@ class Sign(StrEnum):
     """Enough rows have a number such as 999, far from all others."""
     PER_UNIT = "PerUnit"
     """It has a few small whole numbers, and a regression gives it one slope."""
-    FILLED = "Filled"
-    """The column's missing values are filled for a regression."""
+    EMPTY_EVENT = "EmptyEvent"
+    """It is the event of a survival model, and empty in many rows that have a time."""
     TIME = "Time"
     """The model uses it as the time of follow-up, or in an offset."""
     UNUSED = "Unused"
@@ -119,7 +120,7 @@ class ColumnSummary(Answer):
     title: Key | None = Field(default=None, exclude_if=is_absent)
     """The variable label or unit that the file has for it."""
     signs: tuple[Key, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
-    """Values of `Sign`. Those of a newer program are ignored."""
+    """Values of `Sign`. A stored survey may have further ones."""
     coding: tuple[int, int] | None = Field(default=None, exclude_if=is_absent)
     """The first and last of a few codes that it seems to have, such as 1 and 2."""
 

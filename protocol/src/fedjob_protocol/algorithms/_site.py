@@ -35,6 +35,9 @@ class Regression(Protocol):
     def derivatives(self, x: Any, y: Any, at: Any, class_weights: Sequence[float] | None = None) -> Mapping[str, Any]:
         """Return ``loss``, ``score`` and ``information`` of `Rows.examples` at some coefficients."""
 
+    def row_scores(self, x: Any, y: Any, at: Any, class_weights: Sequence[float] | None = None) -> Any:
+        """Return each row's part of the score, with the shape ``(rows, coefficients)``, for robust errors."""
+
 
 class Rows(Protocol):
     """A site's rows. Each array is a NumPy array with one entry per row, in the order of the file.

@@ -1,7 +1,7 @@
 """Checks of a fitted regression that the strategy Newton and the studies with a formula apply alike.
 
-They explain why a coefficient has no estimate, and decide when overdispersion or confounding by site deserves a
-warning. All run after a fit, on totals. This module defines no strategy.
+They explain why a coefficient has no estimate, and decide when confounding by site deserves a warning.
+All run after a fit, on totals. This module defines no strategy.
 """
 
 from collections.abc import Sequence
@@ -16,8 +16,6 @@ from fedjob_protocol._tables.preparation import INTERCEPT
 
 SEPARATED: Final = "it predicts the outcome of some rows perfectly, as in a group without events (separation)"
 """The reason of a coefficient whose likelihood has its maximum at infinity."""
-OVERDISPERSED: Final = 1.5
-"""The deviance per residual degree of freedom above which counts vary more than a Poisson model allows."""
 LARGE_CHANGE: Final = 0.2
 """The share by which an estimate changes much, if the change is also more than its standard error."""
 

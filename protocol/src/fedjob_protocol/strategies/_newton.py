@@ -9,14 +9,14 @@ Take a logistic model with only an intercept, and 30 events in 40 rows. At 0, ea
 score is 30 - 20 and the information is 40 / 4. The first step leads to 1, the next to 1.096, and the limit is log 3.
 
 The *preparation* says how the tables' columns became standardised inputs. The p coefficients are those of these inputs,
-with the intercept last. Studies with a formula have their own loop, since released digests depend on this one.
+with the intercept last.
 
-The *gain* of a step, ``score @ step``, is its squared length in standard errors. A coefficient has no estimate if its
-column is *aliased* (collinear: it follows from others), or *separates* (it predicts some outcomes perfectly).
+A coefficient has no estimate if its column is *aliased* (collinear: it follows from others), or *separates* (it
+predicts some outcomes perfectly).
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, ClassVar, Final, NamedTuple
+from typing import Annotated, Any, ClassVar, Final
 
 import numpy as np
 from pydantic import Field, Strict
@@ -24,15 +24,8 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import (
-    are_unbounded,
-    basis_of,
-    capped,
-    has_stalled,
-    newton_step,
-)
+from fedjob_protocol._numerics.estimability import Derivatives, advance, are_unbounded, basis_of
 from fedjob_protocol._numerics.patients import patient_total
-from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState, Inestimable
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
 from fedjob_protocol._tables.summary import Outcome
@@ -47,28 +40,20 @@ from fedjob_protocol.algorithms import (
     Totals,
     Traits,
 )
+from fedjob_protocol.algorithms._site import Rows
 from fedjob_protocol.declaration import built_in
-from fedjob_protocol.strategies._diagnostics import OVERDISPERSED, SEPARATED, aliasing_reasons
+from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
 from fedjob_protocol.wire import MAX_MESSAGE, Message, Number
 
-SINGULAR: Final = 1e-11
-"""Smallest eigenvalue of the information, scaled to a diagonal of ones, that counts as more than 0."""
-CONVERGED: Final = 1e-16
-"""Squared length of a step in standard errors below which the estimates are final."""
-FLAT: Final = 1e-6
-"""Below this squared length, steps of `LONG_STEP` that do not shrink mean that the maximum is at infinity."""
-LONG_STEP: Final = 0.1
-"""The change of a standardised coefficient from which a fit has not converged, however small the gain."""
+_KEPT: Final = ("directions", "causes", "accepted", "loss", "gain")
+"""The entries of the memory that a checkpoint keeps for the next step."""
 _REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
-_OVERDISPERSION: Final = (
-    "the outcome varies more than the model assumes, so the intervals are too narrow; use --formula with --robust"
-)
 _ABOUT: Final = {
     "rows": "the number of training rows",
     "loss": "the loss, summed over these rows",
     "score": "one sum for each coefficient (the score)",
     "information": "one sum for each pair of coefficients (the information)",
-    "variance": "another sum for each pair, as classes are weighted (the variance of the score)",
+    "variance": "another sum for each pair, for robust errors (the variance of the score)",
 }
 
 
@@ -80,30 +65,6 @@ class NewtonParameters(Message):
     standardised inputs (Newton)."""
     omit_inestimable: Annotated[bool, Strict()] = False
     """Give collinear and separating columns no estimate, instead of failing (Newton)."""
-
-
-class Accepted(Message):
-    """The last coefficients that lowered the loss. A checkpoint keeps them, to halve a step that went too far."""
-
-    coefficients: tuple[float, ...]
-    loss: float
-    step: float  # the largest change of a coefficient in the step from here
-
-
-class Step(NamedTuple):
-    """The result of a round: the next coefficients, the point to fall back on, and the state of the fit."""
-
-    coefficients: Floats
-    accepted: Accepted | None
-    fit: Fit
-
-
-def sums_schema(parameters: int, preparation: Preparation) -> TensorSchema:
-    """Return the tensors that a site sends. ``variance``, that of the score, is only needed with class weights."""
-    shapes = {"rows": (), "loss": (), "score": (parameters,), "information": (parameters, parameters)}
-    if preparation.class_weights:
-        shapes["variance"] = (parameters, parameters)
-    return TensorSchema.of(TensorSpec(name=name, dtype=DType.F64, shape=shape) for name, shape in shapes.items())
 
 
 def as_vector(params: Mapping[str, np.ndarray]) -> Floats:
@@ -121,8 +82,11 @@ class Newton(NewtonParameters, Analysis):
     def ask(self, state: State) -> Mapping[str, Channel]:
         if state.preparation is None or not _is_regression(state.model, state.preparation):
             raise AlgorithmError("strategy Newton needs the data set table, and a regression as its model")
-        schema = sums_schema(len(as_vector(state.model)), state.preparation)
-        return {spec.name: Sum(spec.shape, about=_ABOUT[spec.name]) for spec in schema.tensors}
+        size = len(as_vector(state.model))
+        shapes = {"rows": (), "loss": (), "score": (size,), "information": (size, size)}
+        if state.preparation.has_robust_errors:
+            shapes["variance"] = (size, size)
+        return {name: Sum(shape, about=_ABOUT[name]) for name, shape in shapes.items()}
 
     @override
     def check_disclosure(self, state: State, site: Site) -> None:
@@ -130,7 +94,7 @@ class Newton(NewtonParameters, Analysis):
         assert state.preparation is not None
         parameters = len(state.preparation.terms) + site.table.family.traits.has_intercept
         ratio = site.max_parameter_ratio
-        patients = getattr(site.table, "patients", None)  # a table that was written for an earlier release lacks it
+        patients = site.table.patients
         if parameters > ratio * patient_total(len(site.table), patients):
             size = f"{len(site.table)} rows" if patients is None else "patients"
             excess = f"{parameters} parameters are more than {ratio:g} times this site's {size}"
@@ -138,57 +102,67 @@ class Newton(NewtonParameters, Analysis):
 
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
-        assert state.preparation is not None
-        x, y = site.table.examples
-        sums = site.table.family.derivatives(x, y, as_vector(state.model), state.preparation.class_weights)
-        return {"rows": len(y), **sums}
+        return sums_of(site.table, state)
 
     @override
     def update(self, state: State, totals: Totals) -> State:
         assert state.preparation is not None
-        before = Accepted.model_validate_json(state.notes["newton"]) if state.notes else None
-        current = as_vector(state.model)
-        arrays = state.arrays
-        if self.omit_inestimable and not self.ridge:
-            step, arrays = _estimable_step(current, totals.values, before, state.preparation, arrays)
-        else:
-            step = self.step(current, totals.values, before, state.preparation)
-        weights, intercept = np.split(step.coefficients, [state.model["w"].size])
+        memory, fit = self._step(state.arrays, as_vector(state.model), totals.values, state.preparation)
+        weights, intercept = np.split(memory.get("estimate", memory["at"]), [state.model["w"].size])
         tensors = {"w": weights, "b": intercept}
         model = {name: tensors[name] for name in state.model}
-        notes = {"newton": step.accepted.model_dump_json()} if step.accepted else {}
-        return state.replace(model=model, arrays=arrays, notes=notes, fit=step.fit)
+        arrays = {name: memory[name] for name in _KEPT if name in memory}
+        return state.replace(model=model, arrays=arrays, notes={}, fit=fit)
 
-    def step(self, at: Floats, sums: Mapping[str, Floats], before: Accepted | None, preparation: Preparation) -> Step:
-        """Return the next coefficients, given the sums of all sites at the current ones, ``at``."""
-        names = _names(preparation)
-        is_input = np.arange(len(at)) < len(preparation.terms)  # the intercept has no penalty
-        penalty = self.ridge * is_input
+    def _step(
+        self, kept: Mapping[str, Any], at: Floats, sums: Mapping[str, Floats], preparation: Preparation
+    ) -> tuple[dict[str, Any], Fit]:
+        """Return the memory of `advance` and the state of the fit, given the sums at the coefficients ``at``."""
+        names = _names(preparation)[: len(at)]
+        if not kept and at.any():  # the basis is found at 0, where every row has the same weight
+            return {"at": np.zeros_like(at)}, Fit(state=FitState.MOVING, message=_names_of_largest(at, names))
+        rows = int(sums["rows"])
+        penalty = self.ridge * (np.arange(len(at)) < len(preparation.terms))  # the intercept has none
         loss = float(sums["loss"] + penalty @ at**2 / 2)
-        if halved := _halved(at, loss, before, names):
-            return halved
+        derivatives = Derivatives(loss, sums["score"] - penalty * at, sums["information"] + np.diag(penalty))
+        memory = dict(kept or _basis(derivatives.information, rows, preparation))
+        if len(memory["causes"]) and not self.omit_inestimable:
+            message = _names_of_largest(_are_collinear(memory).astype(float), names)
+            return {"at": at}, Fit(state=FitState.COLLINEAR, message=message)
 
-        score = sums["score"] - penalty * at
-        information = sums["information"] + np.diag(penalty)
-        flat = _flat_directions(information)
-        if flat.any():
-            # Collinear columns lack information from the start. Separating ones lose it as their coefficients grow.
-            state = FitState.COLLINEAR if before is None else FitState.SEPARATED
-            return Step(at, before, Fit(state=state, message=_names_of_largest(flat, names, share=1e-3)))
+        memory |= advance(memory, at, derivatives, rows, is_least_squares=_is_linear(preparation))
+        if "estimate" not in memory:
+            return memory, Fit(state=FitState.MOVING, message=_names_of_largest(memory["at"] - at, names))
+        unbounded = are_unbounded(memory["directions"], memory["flat"], _to_units(preparation, len(at)))
+        if unbounded.any() and not self.omit_inestimable:
+            return memory, Fit(state=FitState.SEPARATED, message=_names_of_largest(unbounded * at, names))
+        reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
+        reasons |= aliasing_reasons(names, memory["directions"], memory["causes"])
+        fit = _converged(memory["estimate"], memory["covariance"], sums, preparation)
+        if self.ridge:
+            return memory, _penalised(fit, self.ridge * np.diagonal(memory["covariance"]), sums, preparation)
+        estimable = tuple(estimate for position, estimate in enumerate(fit.estimates) if position not in reasons)
+        return memory, _with_reasons(fit, reasons).model_copy(update={"estimates": estimable})
 
-        change = np.linalg.solve(information, score).astype(np.float64)
-        gain = float(score @ change)
-        length = float(np.abs(change).max())
-        keeps_moving = before is not None and length > max(LONG_STEP, before.step / 2)
-        fit = Fit(state=FitState.MOVING, message=_names_of_largest(change, names))
-        if gain < CONVERGED and length < LONG_STEP:
-            covariance = np.linalg.inv(information).astype(np.float64)
-            fit = _converged(at + change, covariance, sums, preparation)
-            if self.ridge:
-                fit = _penalised(fit, self.ridge * np.diagonal(covariance), sums, preparation)
-        elif gain < FLAT and keeps_moving and not self.ridge:
-            fit = Fit(state=FitState.SEPARATED, message=fit.message)
-        return Step(at + change, Accepted(coefficients=tuple(at), loss=loss, step=length), fit)
+
+def sums_of(table: Rows, state: State) -> dict[str, Any]:
+    """Return a site's sums. ``variance`` adds the products of the scores of its patients, or else of its rows."""
+    assert state.preparation is not None
+    x, y = table.examples
+    at = as_vector(state.model)
+    class_weights = state.preparation.class_weights
+    sums = {"rows": len(y), **table.family.derivatives(x, y, at, class_weights)}
+    if not state.preparation.has_robust_errors:
+        return sums
+    scores = table.family.row_scores(x, y, at, class_weights)
+    if table.patients is not None:
+        _, patient_of_row = np.unique(table.patients, return_inverse=True)
+        scores = np.column_stack([np.bincount(patient_of_row, weights=column) for column in scores.T])
+    return sums | {"variance": scores.T @ scores}
+
+
+def _is_linear(preparation: Preparation) -> bool:
+    return preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion
 
 
 def _is_regression(model: Mapping[str, Any], preparation: Preparation) -> bool:
@@ -203,78 +177,30 @@ def _names(preparation: Preparation) -> list[str]:
     return [*(term.name for term in preparation.terms), INTERCEPT]
 
 
-def _halved(current: Floats, loss: float, before: Accepted | None, names: list[str]) -> Step | None:
-    """Go half the way back if the last step has raised the loss by more than rounding; otherwise return ``None``."""
-    if before is None:
-        return None
-    rounding = 1e-10 * (1 + abs(before.loss))
-    has_risen = loss > before.loss + rounding
-    if not has_risen:
-        return None
-    half = (current - before.coefficients) / 2
-    return Step(current - half, before, Fit(state=FitState.MOVING, message=_names_of_largest(half, names)))
-
-
-def _basis(sums: Mapping[str, Floats], preparation: Preparation) -> dict[str, Floats]:
+def _basis(information: Floats, rows: int, preparation: Preparation) -> dict[str, Floats]:
     """Find the aliased coefficients. The intercept is rolled to the front for this, so that it is never one of them.
 
     In ``directions``, of the shape ``(p, rank)``, their rows are zero. ``causes``, of the shape ``(aliased, p)``, has 1
     for the coefficients from which each follows.
     """
-    intercepts = len(sums["score"]) - len(preparation.terms)  # 0 or 1
-    directions, causes = basis_of(np.roll(sums["information"], intercepts, axis=(0, 1)), int(sums["rows"]))
+    intercepts = len(information) - len(preparation.terms)  # 0 or 1
+    directions, causes = basis_of(np.roll(information, intercepts, axis=(0, 1)), rows)
     return {"directions": np.roll(directions, -intercepts, axis=0), "causes": np.roll(causes, -intercepts, axis=1)}
 
 
-def _estimable_step(
-    current: Floats,
-    sums: Mapping[str, Floats],
-    before: Accepted | None,
-    preparation: Preparation,
-    arrays: Mapping[str, Any],
-) -> tuple[Step, Mapping[str, Any]]:
-    """Take a step in the directions that the rows determine; return it with the arrays to keep for the next one."""
-    names = _names(preparation)[: len(current)]
-    loss = float(sums["loss"])
-    has_basis = bool(arrays)
-    if not has_basis and current.any():  # the basis is found at 0, where every row has the same weight
-        restart = Fit(state=FitState.MOVING, message=_names_of_largest(current, names))
-        return Step(coefficients=np.zeros_like(current), accepted=None, fit=restart), arrays
-    if halved := _halved(current, loss, before, names):
-        return halved, arrays
-    if not has_basis:
-        arrays = _basis(sums, preparation)
-
-    directions = arrays["directions"]
-    change, gain, covariance, flat = newton_step(directions, sums["score"], sums["information"])
-    length = float(np.abs(change).max())
-    if gain < CONVERGED or has_stalled(gain, previous_gain=float(arrays.get("gain", np.inf))):
-        unbounded = are_unbounded(directions, flat, _to_units(preparation, len(current)))
-        reasons = dict.fromkeys(np.flatnonzero(unbounded).tolist(), SEPARATED)
-        reasons |= aliasing_reasons(names, directions, arrays["causes"])
-        fit = _with_reasons(_converged(current + change, covariance, sums, preparation), reasons)
-        estimable = tuple(estimate for position, estimate in enumerate(fit.estimates) if position not in reasons)
-        fit = fit.model_copy(update={"estimates": estimable})
-    else:
-        fit = Fit(state=FitState.MOVING, message=_names_of_largest(change, names))
-        change = capped(change, current)
-    accepted = Accepted(coefficients=tuple(current), loss=loss, step=length)
-    return Step(current + change, accepted, fit), {**arrays, "gain": gain}
+def _are_collinear(basis: Mapping[str, Floats]) -> Any:
+    """Return for each coefficient whether it is aliased, or an aliased one follows from it."""
+    return ~basis["directions"].any(axis=1) | basis["causes"].any(axis=0)
 
 
 def _penalised(fit: Fit, shares: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
     """Mark the coefficients that the penalty decides, given its share in the information about each."""
-    basis = _basis(sums, preparation)
     names = [term.name for term in preparation.terms]
-    is_aliased = ~basis["directions"].any(axis=1)
-    is_cause = basis["causes"].any(axis=0)
-    is_collinear = np.asarray(is_aliased | is_cause)[: len(names)]
+    is_collinear = _are_collinear(_basis(sums["information"], int(sums["rows"]), preparation))[: len(names)]
     is_weak = (shares[: len(names)] > 0.5) & ~is_collinear
     if is_weak.any():
         weak = [names[position][:60] for position in np.flatnonzero(is_weak)]
         warning = f"the ridge penalty, more than the rows, decides the estimate of {shortened(weak, 6)}"
-        if fit.doubt:
-            warning += f"; {fit.doubt}"
         fit = fit.model_copy(update={"doubt": warning})
     reason = "it is constant or follows from other columns (collinear), so only the penalty would give it a value"
     return _with_reasons(fit, dict.fromkeys(np.flatnonzero(is_collinear).tolist(), reason))
@@ -288,16 +214,6 @@ def _with_reasons(fit: Fit, reasons: Mapping[int, str]) -> Fit:
         if position in reasons
     )
     return fit.model_copy(update={"inestimable": inestimable or None})
-
-
-def _flat_directions(information: Floats) -> Floats:
-    """Return the share of each coefficient in the directions about which the rows say nothing."""
-    diagonal = np.diagonal(information)
-    is_known = diagonal > 1e-14 * max(diagonal.max(), 1.0)
-    # Scale the diagonal to 1, or to 0 where it is only rounding.
-    scale = is_known / np.sqrt(np.where(is_known, diagonal, 1.0))
-    eigenvalues, eigenvectors = np.linalg.eigh(information * np.outer(scale, scale))
-    return np.asarray(np.linalg.norm(eigenvectors[:, eigenvalues < SINGULAR], axis=1))
 
 
 def _names_of_largest(sizes: Floats, names: list[str], share: float = 0.1) -> str:
@@ -320,24 +236,19 @@ def _to_units(preparation: Preparation, parameters: int) -> Floats:
 
 
 def _converged(coefficients: Floats, covariance: Floats, sums: Mapping[str, Floats], preparation: Preparation) -> Fit:
-    """Return the finished fit. For a linear model, this scales ``covariance`` in place by the residual variance."""
-    deviance = 2 * sums["loss"]
-    if "variance" in sums:  # class weights need the sandwich estimator: White, Econometrica 50, 1982, theorem 3.2
-        covariance = covariance @ sums["variance"] @ covariance
+    """Return the finished fit, given the inverse of the information."""
     residual_degrees = None
-    is_linear = preparation.design.outcome is Outcome.VALUES and not preparation.has_fixed_dispersion
-    if is_linear:
+    dispersion = 1.0
+    if _is_linear(preparation):
         effective_parameters = float(np.trace(covariance @ sums["information"]))  # fewer with a penalty
         residual_degrees = round(float(sums["rows"]) - effective_parameters)
         if residual_degrees < 1:
             return Fit(state=FitState.COLLINEAR, message="all of them, as there are no more rows than parameters")
-        covariance *= deviance / residual_degrees
-    warning = None
-    # The 10 extra degrees of freedom keep a small table from raising the warning by chance.
-    if preparation.has_fixed_dispersion and deviance > OVERDISPERSED * (sums["rows"] - len(coefficients) + 10):
-        warning = _OVERDISPERSION
+        dispersion = 2 * float(sums["loss"]) / residual_degrees
+    is_robust = "variance" in sums  # the sandwich estimator: White, Econometrica 50, 1982, theorem 3.2
+    covariance = covariance @ sums["variance"] @ covariance if is_robust else covariance * dispersion
     estimates = _estimates(coefficients, covariance, preparation)
-    return Fit(state=FitState.CONVERGED, estimates=estimates, degrees_of_freedom=residual_degrees, doubt=warning)
+    return Fit(state=FitState.CONVERGED, estimates=estimates, degrees_of_freedom=residual_degrees, is_robust=is_robust)
 
 
 def _estimates(coefficients: Floats, covariance: Floats, preparation: Preparation) -> tuple[Estimate, ...]:

@@ -16,7 +16,7 @@ from fedjob_client.errors import ColumnError
 from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._survey.events import event_warnings as event_doubts
+from fedjob_protocol._survey.events import event_problems as event_doubts
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._survey.rules import Sample, is_far
 from fedjob_protocol._tables.summary import Question, SurveyedSite

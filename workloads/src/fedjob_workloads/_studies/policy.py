@@ -42,7 +42,7 @@ class StudyPolicy(WorkloadPolicy):
     outputs = OUTPUTS
     explanation = "tables that describe the patients, regression models and survival curves"
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON})
-    extra_models = tuple(sorted(STUDY_FAMILIES, reverse=True))  # the order of released drafts
+    extra_models = tuple(sorted(STUDY_FAMILIES, reverse=True))
     strict_algorithms = (STUDY,)
 
     @override

@@ -16,7 +16,9 @@ from fedjob_operator._api.resolve import is_secure, num_clients
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import TrainingSetting, WorkloadRules
 from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
+from fedjob_workloads._studies.design.formula_problems import formula_problems
 from fedjob_workloads._studies.design.table_parameters import contradictions
 
 MAX_SENT_BYTES: Final = 512 << 10
@@ -47,12 +49,14 @@ class StudyRules(WorkloadRules):
 
     @override
     def setting_problems(self, spec: FederatedJobSpec, /) -> Iterator[Problem]:
-        """Yield the settings that would not reach the sites as they are written, or that the job's sites rule out."""
+        """Yield the settings that would not reach the sites as they are written, or that cannot give right results."""
         yield from _changed_by_kubernetes(spec.strategy.parameters)
         try:
             study = StudyParameters.model_validate(spec.strategy.parameters)
         except ValidationError:  # the check of any strategy's parameters reports it
             return
+        for name, selection in study.selections().items():
+            yield from (Problem(_PARAMETERS, in_model(name, problem)) for problem in formula_problems(selection))
         has_members = any(group.external for group in spec.client_groups)
         if has_members and (size := len(json.dumps(study.for_sites(), separators=(",", ":")))) > MAX_SENT_BYTES:
             problem = f"take {size} bytes when they are parsed, but a site accepts {MAX_SENT_BYTES}"

@@ -15,7 +15,6 @@ from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.workload import WorkloadStatus
-from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
@@ -25,8 +24,6 @@ from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.plan.warnings import all_warnings
 
 STUDY_WARNING: Final = "Study"
-_OTHER_SUMS: Final = (ErrorCode.WRONG_NAMES, ErrorCode.WRONG_SHAPE)
-"""The refusals of a plain and of a masked upload with other sums than the aggregator has asked for."""
 
 
 class StudyStatus(WorkloadStatus):
@@ -61,10 +58,6 @@ class StudyStatus(WorkloadStatus):
                 return Reason.DATA_ERROR, _site_message(job, failure)
             if failure.reason == Reason.REFUSED_BY_SITE:
                 return Reason.REFUSED_BY_SITE, _site_message(job, failure)
-            if failure.reason == Reason.UPDATE_REFUSED and failure.message.startswith(_OTHER_SUMS):
-                problem = f"{_name_of(job, failure.client)}: its release of fedjob sends other sums for this study"
-                remedy = "upgrade it, or for a Poisson model set robust"
-                return Reason.PROTOCOL_MISMATCH, f"{problem}; {remedy} ({failure.message})"[:MAX_MESSAGE]
         return None
 
 

@@ -79,7 +79,6 @@ class TreeRules(WorkloadRules):
         for path, data in data_sections(spec).items():
             if data.parameters and data.parameters.get("classWeights"):
                 yield Problem(f"{path}.parameters.classWeights", f"{title} counts all rows alike; remove it")
-        # An example is maximising the loss. Other jobs only get a warning, since earlier releases accepted them.
         if message := reversed_objective(spec):
             yield Problem("spec.objective.mode", message)
         if spec.evaluation.gpus:

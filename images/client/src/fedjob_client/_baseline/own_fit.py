@@ -15,7 +15,7 @@ from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import State, Totals
 from fedjob_protocol.strategies._diagnostics import SEPARATED
-from fedjob_protocol.strategies._newton import Newton
+from fedjob_protocol.strategies._newton import Newton, sums_of
 
 MAX_STEPS: Final = 200
 NO_FIT: Final = "its own rows have no fit: "
@@ -32,7 +32,7 @@ def own_fit(trainer: TableTrainer, like: Params, ridge: float) -> LoneModel:
     newton = Newton(ridge=ridge, omit_inestimable=True)
     state = State(model={name: np.zeros(array.shape) for name, array in like.items()}, preparation=preparation)
     for _ in range(MAX_STEPS):
-        totals = Totals(trainer.derivatives(state.model), weights={0: 1}, num_clients=1)
+        totals = Totals(sums_of(trainer.prepared_rows(), state), weights={0: 1}, num_clients=1)
         state = newton.update(state, totals)
         assert state.fit is not None
         has_separating_column = any(column.reason == SEPARATED for column in state.fit.inestimable or ())

@@ -5,15 +5,11 @@ which marks test rows, and which are personal. A guess is proposed only if the j
 """
 
 from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._training.wrappers import table_of
-from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._numerics.patients import count_patients, patient_total
 
 
 def proposed_roles(site: SiteTable) -> dict[str, str]:
@@ -33,9 +29,6 @@ def proposed_roles(site: SiteTable) -> dict[str, str]:
         roles["group"] = table.likely_group
     if needs_split and table.split_column and table.split_column not in taken:
         roles["split"] = table.split_column
-    if "group" in roles and "split" in roles and _splits_a_patient(site, roles["group"], roles["split"]):
-        # The two contradict each other. A split by time may be intended, so it stays; the survey still warns.
-        del roles["group"]
     return roles
 
 
@@ -60,15 +53,3 @@ def _roles_of_examples(site: SiteTable) -> dict[str, str]:
     if key is None or key == site.design.label or names_patients:
         return {}
     return {"group": key}
-
-
-def _splits_a_patient(site: SiteTable, group: str, split: str) -> bool:
-    """Return whether some patient has both training rows and held-out rows. It reads only these two columns."""
-    try:
-        table = read_table(path_of(site.config), site.settings, Wanted(only=frozenset()).with_roles(group, split))
-    except DataError:  # only a job that names these columns has to report it
-        return False
-    assert table.split is not None
-    held_out = count_patients(table.split.is_held_out, table.patients)
-    trained = count_patients(~table.split.is_held_out, table.patients)
-    return held_out + trained > patient_total(table.rows, table.patients)

@@ -95,7 +95,8 @@ def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Prep
         assert trainer.dataset is not None
         trainer.dataset.test  # noqa: B018 - reports errors in the held-out rows
     sources = {name: trainer.table_source for name, trainer in trainers.items()}
-    return first.workload_part.compare_sites(sources, survey, preparation), preparation
+    survey = first.workload_part.compare_sites(sources, survey, preparation)
+    return survey, None if survey.errors else preparation
 
 
 def _final_answers(trainers: Mapping[str, TableTrainer]) -> list[SurveyedSite]:
@@ -138,7 +139,7 @@ def rehearse(trainer: Trainer) -> SiteSummary | None:
         )
     survey, _ = survey_here({"this site": table})
     for error in survey.errors:
-        is_about_a_column = error.startswith("column ")
+        is_about_a_column = error.removeprefix("this site: ").startswith("column ")
         if is_about_a_column:  # other errors may vanish in a job, such as for a class that only other sites have
             raise DataError(error)
     return summary

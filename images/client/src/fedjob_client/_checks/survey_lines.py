@@ -13,9 +13,9 @@ from fedjob_protocol._survey.reader_warnings import reader_warnings
 from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Sign, SiteSummary
 
 _FLAGS: Final = {
-    Sign.MISSING_CODE: "that a number such as 999 seems to stand for a missing value (if so, list it in missingValues)",
+    Sign.MISSING_CODE: "that a number such as 999 seems to stand for a missing value (list it in recode)",
     Sign.PER_UNIT: "that its few whole numbers get one slope",
-    Sign.FILLED: "that its missing values are filled",
+    Sign.EMPTY_EVENT: "that it is empty in many rows that have a time",
     Sign.TIME: "that it is the time of follow-up",
     Sign.UNUSED: "that it is empty and left out",
 }

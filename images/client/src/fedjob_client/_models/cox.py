@@ -71,6 +71,19 @@ class PartialLikelihood:
         """Return the gradient of the log-likelihood: the sum of ``(observed - expected events) · x``."""
         return np.asarray((self._has_event - self._expected) @ x)
 
+    def residuals(self, column: Array) -> Array:
+        """Return each row's part of the score of one input (Therneau and Grambsch, 2000, sections 4.5 and 7.2)."""
+        means = self._at_risk(self._risks * column) / self._totals
+
+        def by_time(values: Array) -> Array:
+            return np.bincount(self._event_times, weights=values, minlength=len(column))
+
+        mean_of_ties = by_time(means) / np.maximum(by_time(np.ones(len(means))), 1)
+        exposed = np.cumsum(by_time(means / self._totals))[self._time]
+        exposed = exposed - self._has_event * by_time(self._tie_shares * means / self._totals)[self._time]
+        observed = self._has_event * (column - mean_of_ties[self._time])
+        return np.asarray(observed - self._expected * column + self._risks * exposed)
+
     def information(self, x: Array) -> Array:
         """Return the Hessian of the loss: the risk-weighted covariance of x among those at risk, summed over events."""
         means = np.stack([self._at_risk(self._risks * column) / self._totals for column in x.T])
@@ -102,6 +115,11 @@ class CoxRegression(Family):
         x = x - x.mean(axis=0)  # the likelihood is the same for centred features, and rounding errors are smaller
         partial = PartialLikelihood(x @ at, y)
         return {"loss": np.array(partial.loss), "score": partial.score(x), "information": partial.information(x)}
+
+    @override
+    def row_scores(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Array:
+        partial = PartialLikelihood(x @ at, y)
+        return np.column_stack([partial.residuals(column) for column in x.T])
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:

@@ -38,8 +38,12 @@ class Family(Model):
         """Return sums over some rows at the coefficients ``at``, of which the intercept is the last.
 
         ``loss`` is the negative log-likelihood up to a constant, ``score`` its negative gradient, and ``information``
-        its Hessian. With class weights, ``variance`` is the sum of the outer products of the rows' scores.
+        its Hessian.
         """
+
+    @abstractmethod
+    def row_scores(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Array:
+        """Return each row's part of the score, ``(rows, p)``, for robust errors."""
 
 
 class Glm(Family):
@@ -59,25 +63,22 @@ class Glm(Family):
         A study reports twice the loss as the deviance, so it should be 0 for a perfect prediction.
         """
 
-    def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        """Return `likelihood` for Newton's method.
-
-        A subclass may compute the same values by another formula, so that its results match those of earlier releases
-        to the last bit.
-        """
-        return self.likelihood(predictors, y)
-
     @override
     def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
         x = np.column_stack([x, np.ones(len(y))])
-        losses, scores, curvatures = self._newton_likelihood(x @ at, y)
+        losses, scores, curvatures = self.likelihood(x @ at, y)
         weights = np.array(class_weights)[y] if class_weights else np.ones(len(y))
         scores = weights * scores
         information = (x.T * (weights * curvatures)) @ x
-        sums = {"loss": np.array(weights @ losses), "score": scores @ x, "information": information}
+        return {"loss": np.array(weights @ losses), "score": scores @ x, "information": information}
+
+    @override
+    def row_scores(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Array:
+        x = np.column_stack([x, np.ones(len(y))])
+        _, scores, _ = self.likelihood(x @ at, y)
         if class_weights:
-            sums["variance"] = (x.T * scores**2) @ x
-        return sums
+            scores = np.array(class_weights)[y] * scores
+        return np.asarray(x * scores[:, None])
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:

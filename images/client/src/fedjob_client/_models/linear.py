@@ -4,13 +4,12 @@ Loss of an example ``(x · w + b - y)²``; gradient of the mean over n: ``2/n ·
 ``e = X w + b - y``. Parameters ``w`` (features,) and ``b`` (1,), float64.
 """
 
-from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._models.family import Family
+from fedjob_client._models.family import Glm
 from fedjob_client._models.model import Sums
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._tables.summary import Outcome
@@ -23,7 +22,7 @@ GRAM_FEATURES_PER_EPOCH: Final = 8
 
 
 @built_in("linear")
-class LinearRegression(Family):
+class LinearRegression(Glm):
     """Linear regression in float64, with the mean squared error as its loss."""
 
     traits = ModelTraits(
@@ -43,16 +42,15 @@ class LinearRegression(Family):
         learning_rate=0.01,
     )
 
+    @override
+    def mean(self, predictors: Array) -> Array:
+        return predictors
+
+    @override
     def likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
         """Return each row's loss, score and information with respect to its predictor, for a variance of 1."""
         residuals = y - predictors
         return residuals**2 / 2, residuals, np.ones(len(y))
-
-    @override
-    def derivatives(self, x: Array, y: Array, at: Array, class_weights: Sequence[float] | None = None) -> Params:
-        x = np.column_stack([x, np.ones(len(y))])
-        residuals = y - x @ at
-        return {"loss": np.array(residuals @ residuals / 2), "score": residuals @ x, "information": x.T @ x}
 
     @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
@@ -63,15 +61,6 @@ class LinearRegression(Family):
         out["w"] *= 2 / len(y)
         out["b"][0] = 2 / len(y) * error.sum()
         return Sums(float(error @ error))
-
-    @override
-    def score(self, params: Params, x: Array, y: Array) -> Sums:
-        error = self.outputs(params, x) - y
-        return Sums(float(error @ error))
-
-    @override
-    def outputs(self, params: Params, x: Array) -> Array:
-        return np.asarray(x @ params["w"] + params["b"])
 
 
 class Gram:

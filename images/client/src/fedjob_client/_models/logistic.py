@@ -57,16 +57,6 @@ class LogisticRegression(Glm):
         return loss, score, information
 
     @override
-    def _newton_likelihood(self, predictors: Array, y: Array) -> tuple[Array, Array, Array]:
-        # The same values as `likelihood`, by the formula whose rounding gives the results of earlier releases.
-        signs = 2.0 * y - 1
-        loss = np.logaddexp(0, -signs * predictors)
-        opposite_loss = np.logaddexp(0, signs * predictors)  # -log of the probability of the wrong class
-        score = signs * np.exp(-opposite_loss)
-        information = np.exp(-loss - opposite_loss)
-        return loss, score, information
-
-    @override
     def gradient(self, params: Params, x: Array, y: Array, out: Params) -> Sums:
         error, sums = _errors(_scores(params, x), y)
         error /= np.float32(len(y))

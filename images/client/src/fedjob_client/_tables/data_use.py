@@ -46,10 +46,13 @@ class DataUse:
     can_hold_out: ClassVar[bool] = True
     """False if the job refuses ``data.parameters.split``."""
 
-    def __init__(self, design: Design, features: Sequence[Column], *, fits_regression: bool) -> None:
+    def __init__(
+        self, design: Design, features: Sequence[Column], *, fits_regression: bool, holds_out: bool = True
+    ) -> None:
         self._design = design
         self._features = features
         self._fits_regression = fits_regression
+        self._holds_out = holds_out
 
     def named_columns(self) -> frozenset[str]:
         """Return the columns that the job names outside ``data.parameters``."""
@@ -79,16 +82,16 @@ class DataUse:
         """Return whether the survey lists a column only to say that the job does not use it."""
         return False
 
-    def independent_rows(self, train: Rows) -> Array | None:
-        """Return the positions of the rows that the model takes for different patients.
+    def independent_rows(self, train: Rows) -> Iterator[Array]:
+        """Yield each set of the table's rows that the job takes for different patients, as positions.
 
-        The survey warns if an identifier repeats among them. ``None`` skips that check.
+        The survey fails if an identifier repeats within one. A model that is neither tested nor has intervals has none.
         """
-        knows_patients = train.table.patients is not None
         has_model = self._design.outcome is not Outcome.NONE
-        if knows_patients or not has_model:
-            return None
-        return train.numbers
+        if self._holds_out and has_model:
+            yield np.arange(train.table.rows)
+        elif self._fits_regression:
+            yield train.numbers
 
     def by_model(self, train: Rows) -> Iterator[tuple["DataUse", Rows]]:
         """Yield the use and the rows of each model of the job. The methods below answer for one of them."""

@@ -1,6 +1,6 @@
 """Flag the likely mistakes that only a site can see in its rows: codes among numbers, and repeated patients.
 
-The survey adds these flags, called *signs*, to a site's summary, and the operator turns them into warnings. No value
+The survey adds these flags, called *signs*, to a site's summary, and the operator turns them into findings. No value
 leaves with them. A finding about fewer patients than the site's limit goes only to its own log. A *coding* is the
 first and last code of a short scale, such as (1, 2) for a column that another site codes as (0, 1).
 
@@ -15,23 +15,22 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.cells import gaps
-from fedjob_client._tables.missing_codes import missing_code_rows, missing_codes
+from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.reading.settings import column_keys
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
+from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, has_many_gaps
 from fedjob_protocol._survey.warnings import missing_code, repeated
 from fedjob_protocol._tables.columns import spread
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, Kind, Sign
 
 _THIS_SITE: Final = "this site (not in the data check)"
-_WITHHELD_NAME: Final = "(withheld)"
-"""Replaces the name of a column that the site's policy hides from jobs."""
 _MOST_CODES: Final = 7
 """The most distinct numbers of a short scale."""
 _EVIDENT_PATIENTS: Final = MIN_CELL
@@ -54,7 +53,7 @@ class Inspection:
         self._slope_keys = self._data_use.slope_columns()
         self._time_keys = self._data_use.time_columns()
         self._ordered_keys = self._data_use.ordered_columns()
-        self._stated_numeric_keys = set(map(name_key, site.settings.numeric))
+        self._stated_numeric_keys = column_keys(site.settings.numeric)
 
     def fields(self, column: Column, summary: ColumnSummary) -> dict[str, object]:
         """Return ``signs`` and ``coding`` for the summary of a column that has only the training rows."""
@@ -71,55 +70,82 @@ class Inspection:
         gets_slope = key in self._slope_keys
 
         signs = []
-        if self._flags_missing_code(column, numbers, patients):
+        if self._takes_as_quantity(column) and self._flags_missing_code(column, numbers, patients):
             signs.append(Sign.MISSING_CODE)
-        if seems_categorical and gets_slope:
+        if seems_categorical and gets_slope and column.kind is Kind.NUMBER:
             signs.append(Sign.PER_UNIT)
-        if summary.missing > 0 and gets_slope and not self._site.design.has_several_samples:
-            signs.append(Sign.FILLED)
+        if key == self._site.design.label and self._lacks_many_events():
+            signs.append(Sign.EMPTY_EVENT)
         if key in self._time_keys:
             signs.append(Sign.TIME)
         if self._data_use.is_left_out(key):
             signs.append(Sign.UNUSED)
-        coding = _coding(summary, code_counts, self._min_cell) if column.kind is Kind.NUMBER else None
+        is_class_label = column.kind is Kind.CATEGORY and key == self._site.design.label  # the survey compares these
+        coding = None if is_class_label else _coding(summary, code_counts, self._min_cell)
+        if coding and self._site.settings.valid_keys(key).issuperset(map(value_key, coding)):
+            coding = None
         return {"signs": tuple(sign.value for sign in signs) or None, "coding": coding}
 
     def repeated(self) -> Iterator[str]:
         """Yield the keys of the identifiers that several rows share, unless the model allows for that."""
-        rows = self._data_use.independent_rows(self._train)
-        if rows is None:
-            return
+        settings = self._site.settings
         table = self._train.table
-        grouping_keys = self._data_use.grouping_columns()
-        knows_patients = table.patients is not None  # by data.parameters.group
-        for key, codes in table.identifiers.items():
-            if key in grouping_keys:
-                continue
-            rows_by_identifier = np.bincount(codes[rows] + 1)[1:]  # without the code -1 of a missing value
-            repeated_patients = np.count_nonzero(rows_by_identifier > 1)
+        settled_keys = self._data_use.grouping_columns() | column_keys([settings.group, *settings.categorical])
+        keys = [key for key in table.identifiers if key not in settled_keys]
+        if offer_of(self._site.config) is None:  # at a site, the reader does not guess among the policy's columns
+            keys = [key for key in keys if key == table.likely_group]
+        for key in keys:
+            repeated_patients = self._repeated_patients(table.identifiers[key])
             may_flag = repeated_patients >= self._fewest_to_flag
             if may_flag and self._site.offers(key):
                 yield key
-            elif may_flag and knows_patients:
-                yield _WITHHELD_NAME
             elif repeated_patients and self._logs:
                 _log.warning("%s", repeated(_THIS_SITE, [repr(key)], self._site.design))
 
+    def _repeated_patients(self, ids: Array) -> int:
+        """Count the ids whose rows the job would take for different patients. A missing id has the code -1."""
+        split = self._train.table.split
+        is_only_tested = not self._site.fits_regression and not self._site.design.has_formula
+        if split is not None and is_only_tested:  # a given split may keep each patient on one side
+            return int(np.count_nonzero(np.intersect1d(ids[split.is_held_out], ids[~split.is_held_out]) >= 0))
+        rows_by_id = (np.bincount(ids[rows] + 1)[1:] for rows in self._data_use.independent_rows(self._train))
+        return max((int(np.count_nonzero(rows > 1)) for rows in rows_by_id), default=0)
+
+    def _takes_as_quantity(self, column: Column) -> bool:
+        """Return whether a wild number would harm the model. A tree splits it off, and a factor gives it a level."""
+        if column.kind is Kind.CATEGORY:
+            return column.key in self._ordered_keys
+        return not self._site.keeps_gaps or column.key == self._site.design.label
+
+    def _lacks_many_events(self) -> bool:
+        design = self._site.design
+        if design.time is None or self._site.settings.rule_of(design.label).missing:
+            return False
+        table = self._train.table
+        lacks_event = gaps(self._train.label) & ~gaps(table.columns[design.time])
+        affected = count_patients(lacks_event, table.patients)
+        return affected >= self._min_cell and has_many_gaps(int(lacks_event.sum()), table.rows)
+
     def _flags_missing_code(self, column: Column, numbers: Array, patients: Array | None) -> bool:
         """Return whether enough patients have a code such as 999 for a missing value. Fewer are only logged."""
-        if not missing_code_rows(numbers):
+        valid_keys = self._site.settings.valid_keys(column.key)
+        codes = missing_codes(numbers, valid_keys)
+        if codes and self._site.config.partition:  # in a small part of a file, a true number may lie apart by chance
+            whole = missing_codes(self._known_numbers(self._train.table.columns[column.key]), valid_keys)
+            codes = [code for code in codes if code in whole]
+        if not codes:
             return False
-        affected = count_patients(np.isin(numbers, missing_codes(numbers)), patients)
+        affected = count_patients(np.isin(numbers, codes), patients)
         if 0 < affected < self._fewest_to_flag and self._logs:
             _log.warning("%s", missing_code(_THIS_SITE, repr(column.name)))
         return affected >= self._fewest_to_flag
 
     def _known_numbers(self, column: Column) -> Array:
-        """Return the numbers that are not missing. A category has some only if the model takes them in order."""
+        """Return the numbers that are not missing. A category has some only if all its levels are numbers."""
         if column.kind is not Kind.CATEGORY:
             is_missing = np.isnan(column.values)
             return column.values[~is_missing] if is_missing.any() else column.values
-        if column.key in self._ordered_keys and all(map(is_number, column.levels)):
+        if all(map(is_number, column.levels)):
             level_numbers = np.array([float(level) for level in column.levels])
             return np.asarray(level_numbers[column.values[column.values >= 0]])
         return np.zeros(0)

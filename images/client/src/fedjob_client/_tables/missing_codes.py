@@ -1,16 +1,17 @@
 """Detect numbers that stand for a missing value, such as 999 among ages or 9 among the grades 1 to 4.
 
-The survey and a site's draft of its offer use this for warnings. A number counts if it is a customary code, lies at
+The survey and a site's draft of its offer use this. A number counts if it is a customary code, lies at
 one end of the column, and is isolated from the rest. So 99 counts among ages up to 60, but not among ages up to 97.
 All functions take the numbers of one column, without NaN.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import MIN_CELL
 
 _NINES: Final = (99.9, 99.99, 999.9, 999.99, 9999.9, *(10**digits - 1 for digits in range(1, 10)))
@@ -29,15 +30,15 @@ def missing_code_rows(numbers: Array) -> int:
     return sum(rows for _, rows in _coded_ends(numbers))
 
 
-def missing_codes(numbers: Array) -> list[float]:
-    """Return the numbers that seem to be codes for a missing value, in ascending order."""
+def missing_codes(numbers: Array, valid_keys: Collection[str] = ()) -> list[float]:
+    """Return the numbers that seem to be codes for a missing value and are not declared valid, in ascending order."""
     codes: set[float] = set()
     for sign, rows in _coded_ends(numbers):
         if rows:
             outward = np.sort(sign * numbers)  # the coded end comes last
             extremes = sign * outward[-rows:]
             codes.update(extremes.tolist())
-    return sorted(codes)
+    return sorted(code for code in codes if value_key(code) not in valid_keys)
 
 
 def _coded_ends(numbers: Array) -> Iterator[tuple[int, int]]:

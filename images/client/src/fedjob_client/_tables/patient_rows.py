@@ -7,7 +7,6 @@ rounded up to 8 so that it tells no patient's number of visits.
 
 import math
 from collections.abc import Iterator
-from typing import Final
 
 import numpy as np
 
@@ -19,10 +18,7 @@ from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import has_repeats, patients_by_code, patients_of, usual_value
-from fedjob_protocol._tables.summary import MIN_CELL
-
-MAX_PATIENT_ROWS: Final = 1 << 15
-"""The largest factor for which a secure sum has room."""
+from fedjob_protocol._tables.summary import MAX_PATIENT_ROWS, MIN_CELL
 
 
 def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -> int | None:

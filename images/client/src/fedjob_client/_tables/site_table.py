@@ -83,7 +83,9 @@ class SiteTable:
         check_not_member(settings.user, self._offer)  # dividing by user is only for simulations
         self.settings = self._checked_settings(settings)
 
-        table, self.design = cache.once("table", lambda: self._read(path_of(self.config), kinds or Wanted()))
+        table, self.design = cache.once(
+            "table", lambda: self._read(path_of(self.config), kinds or Wanted(refuses_lookalikes=True))
+        )
         outcome_keys = (self.design.label, self.design.time)
         self.features = [column for key, column in table.columns.items() if key not in outcome_keys]
         self.train, self.test, self.without_label = cache.once("rows", lambda: self._rows_of_all_clients(table))
@@ -124,7 +126,7 @@ class SiteTable:
     @property
     def data_use(self) -> DataUse:
         """The way in which the job's model and its report use the columns and rows."""
-        return DataUse(self.design, self.features, fits_regression=self.fits_regression)
+        return DataUse(self.design, self.features, fits_regression=self.fits_regression, holds_out=self.holds_out)
 
     def offers(self, key: str) -> bool:
         """Return whether a job may learn of a column that is not ignored."""

@@ -6,7 +6,7 @@ preparation arrives with the model.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import ClassVar, Final
 
@@ -75,7 +75,8 @@ class TableSource:
         """The client's table. It is read on first use, since most model servers have none."""
         if self.config.privacy is None:
             return self._read(None)
-        site = self._read(declared_kinds(self.config.privacy.columns))
+        has_noise = self.config.privacy.differential is not None  # a refusal would then show a single cell
+        site = self._read(replace(declared_kinds(self.config.privacy.columns), refuses_lookalikes=not has_noise))
         site.features = declared_features(site, self.declared_columns)
         return site
 

@@ -23,6 +23,7 @@ from fedjob_client._tables.label_leaks import missing_values_leak
 from fedjob_client._tables.patient_rows import patient_rows
 from fedjob_client._tables.personal_columns import personal_warnings
 from fedjob_client._tables.reading.selected_rows import Rows
+from fedjob_client._tables.reading.settings import column_keys
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
@@ -198,7 +199,7 @@ def _unused_split_column(site: SiteTable) -> str | None:
     is_images_or_texts = bool(site.design.data_set)
     if key is None or is_images_or_texts:
         return key
-    if site.design.outcome is Outcome.NONE or not site.offers(key):
+    if site.design.outcome is Outcome.NONE or not site.offers(key) or key in column_keys(site.settings.ignore):
         return None
     return key
 

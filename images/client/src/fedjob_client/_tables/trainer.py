@@ -12,7 +12,7 @@ table stays closed until the sites have agreed on a clearance, and it announces 
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
 from typing import Any
@@ -45,7 +45,6 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Outcome, Question, SiteSummary
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Device, Role
-from fedjob_protocol.strategies._newton import as_vector
 
 _log = logging.getLogger(__name__)
 
@@ -170,11 +169,6 @@ class TableTrainer:
         self.table_source.limits = limits
 
     @property
-    def is_newton(self) -> bool:
-        """The trait ``fits_regression``, under the name that earlier releases gave it."""
-        return self.traits.fits_regression
-
-    @property
     def is_totalled(self) -> bool:
         """True if the survey is a secure sum."""
         return self.config.privacy is not None and self.config.privacy.differential is None
@@ -284,13 +278,6 @@ class TableTrainer:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train on the prepared rows."""
         return self.prepared.train(params, config)
-
-    def derivatives(self, params: Mapping[str, Array]) -> Params:
-        """Return the sums for a step of Newton's method. It exists for programs written against earlier releases."""
-        rows = self.prepared_rows()
-        class_weights = self.preparation.class_weights if self.preparation else None
-        sums = rows.family.derivatives(*rows.examples, as_vector(params), class_weights)
-        return {"rows": np.array(float(len(rows))), **sums}
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the held-out rows, after `check_evaluated_rows`."""

@@ -142,7 +142,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     survey, preparation = outcome
 
     checks = survey_checks(statistic.model, spec.strategy.name, spec.strategy.parameters, statistic.site_names)
-    while checks and preparation:
+    while checks and preparation and not survey.errors:
         check = checks.pop(0)
         question = check.question_after(survey, preparation)
         if not question:

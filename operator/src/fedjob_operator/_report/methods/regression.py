@@ -1,7 +1,8 @@
 """The sentences of a report that say how far to trust the coefficients of a built-in regression.
 
-Such a job is made to predict: it holds rows out, fills missing values, and may shrink its estimates. A reader who takes
-the coefficients for effects has to know that, so it is said in the methods and again below their table.
+Such a job is made to predict: it holds rows out, and may shrink its estimates. A reader who takes the coefficients for
+effects has to know that, so it is said in the methods and again below their table. A model with filled gaps has no such
+table: a confounder that is filled with its mean leaves a useless treatment with an effect.
 """
 
 from collections.abc import Iterator
@@ -17,13 +18,18 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Basis, ColumnSummary
 
 
+def reports_effects(results: JobResults) -> bool:
+    """Return whether the job is a regression on values that were all observed."""
+    if not results.regression or results.preparation is None:
+        return False
+    return not filled_columns(results, results.preparation)
+
+
 def caveats(results: JobResults) -> Iterator[str]:
-    """Yield the lines below the coefficients: which rows were held out or filled, and the `limitations`."""
+    """Yield the lines below the coefficients: which rows were held out, and the `limitations`."""
     if not results.regression or results.preparation is None:
         return
     yield from held_out_rows(results)
-    if filled := filled_columns(results, results.preparation):
-        yield f"Missing values in {shortened(filled, 8)} were filled with the mean or the most frequent category."
     yield from limitations(results)
     has_differential_privacy = results.survey.basis is Basis.MANIFEST
     if not has_differential_privacy:  # a formula needs exact sums
@@ -34,6 +40,10 @@ def limitations(results: JobResults) -> Iterator[str]:
     """Yield the reasons why the estimates or their intervals may be wrong."""
     if not results.regression or results.preparation is None:
         return
+    if filled := filled_columns(results, results.preparation):
+        cause = f"Missing values in {shortened(filled, 8)} were filled, which biases the coefficients"
+        yield f"{cause}. So the model serves only for prediction, and no effects are reported."
+        return
     spec = results.job.spec
     fit = results.final.fit
     if spec.privacy and spec.privacy.differential:
@@ -43,14 +53,11 @@ def limitations(results: JobResults) -> Iterator[str]:
             "The estimates are those of the last round and may not have converged. They have no intervals or p values, "
             "which need the strategy Newton."
         )
-    elif fit.state is FitState.CONVERGED:
-        if ridge := built_in_parameter(spec.strategy, "ridge"):
-            yield (
-                f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
-                "p values are approximate."
-            )
-        if filled_columns(results, results.preparation):
-            yield "Filled values count as observed, which can bias the estimates and makes the intervals too narrow."
+    elif fit.state is FitState.CONVERGED and (ridge := built_in_parameter(spec.strategy, "ridge")):
+        yield (
+            f"A ridge penalty of {ridge} on the standardised coefficients shrinks the estimates, so intervals and "
+            "p values are approximate."
+        )
     has_real_sites = results.site_count > 1 and not results.is_simulated
     was_checked = any(record.confounded is not None for record in results.records)
     if results.regression.has_intercept and has_real_sites and not was_checked:
@@ -64,8 +71,13 @@ def assumptions(results: JobResults) -> Iterator[str]:
         return
     if regression.assumptions:
         yield regression.assumptions
-    if regression.has_intercept and results.site_count > 1 and results.preparation:
-        yield f"{_intercepts(results, results.preparation)}, and rows were taken as independent."
+    preparation = results.preparation
+    has_clusters = preparation is not None and preparation.has_clusters
+    if regression.has_intercept and results.site_count > 1 and preparation:
+        units = "patients" if has_clusters else "rows"
+        yield f"{_intercepts(results, preparation)}, and {units} were taken as independent."
+    if has_clusters and results.final.fit and reports_effects(results):
+        yield "Standard errors were clustered by patient."
 
 
 def _intercepts(results: JobResults, preparation: Preparation) -> str:

@@ -75,9 +75,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "your likelihood and its derivatives. For a Poisson model, it sends Pearson's statistic."
             ),
             limits="`strict`, `maxParameterRatio`",
-            lines=lines_of(
-                sent.before_fit, sent.own_start, sent.fit, sent.pearson, sent.robust_errors, sent.random_intercept
-            ),
+            lines=lines_of(sent.before_fit, sent.own_start, sent.fit, sent.robust_errors, sent.random_intercept),
         ),
         Output(
             name="every Cox model",

@@ -121,15 +121,11 @@ def fit(_: StudyAtSite) -> Iterator[str]:
 def robust_errors(facts: StudyAtSite) -> Iterator[str]:
     """Word the sandwich."""
     study = facts.settings
-    if study.robust or facts.selection.formula.cluster or study.propensity or study.family.models_subdistribution:
+    formula = facts.selection.formula
+    if study.has_robust_errors or formula.cluster:
         yield "for robust errors: a further sum for each pair, but no cluster's name"
-
-
-@sum_kind(Need.NOTHING, Listed.FITTED)
-def pearson(facts: StudyAtSite) -> Iterator[str]:
-    """Word the test of a Poisson model's variance."""
-    if facts.settings.family.has_poisson_variance and not robust_errors.lines(facts):
-        yield "for overdispersion: Pearson's statistic over all rows, rounded to a whole number"
+    elif not formula.has_random_intercept and not study.validation:
+        yield "if patients have several rows: their number, and a further sum for each pair, for clustered errors"
 
 
 @sum_kind(Need.NOTHING, Listed.BY_SITE)

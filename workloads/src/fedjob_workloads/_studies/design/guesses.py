@@ -8,33 +8,24 @@ The *codes* are the kinds of numbers that a model's outcome has.
 
 from collections.abc import Collection, Iterator
 
-from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import key_among, value_key
 from fedjob_workloads._studies.design.outcome import Outcome, PlanOutcome, has_single_code
 
 
-def check_guessed_model(selection: Selection, outcome: Outcome, codes: Collection[str]) -> None:
-    """Raise `FormulaError` for a guessed linear model of counts, whose offset is a logarithm."""
-    is_guessed_linear = selection.parameters.model is None and outcome.family.is_linear
-    offsets = [offset for offset in selection.formula.offsets if _has_logarithm(offset)]
-    if is_guessed_linear and offsets and _may_be_count(outcome, codes):
-        problem = f"the offset {offsets[0].text} suggests a rate, but without a named model, {outcome.variable.text}"
-        raise FormulaError(f"{problem} would get a linear one; name the model poisson, negbin or linear")
-
-
-def guess_warnings(selection: Selection, outcome: Outcome, codes: Collection[str], plan: PlanOutcome) -> Iterator[str]:
-    """Yield the reasons to doubt a guessed model or event."""
+def guess_problems(selection: Selection, outcome: Outcome, codes: Collection[str], plan: PlanOutcome) -> Iterator[str]:
+    """Yield the reasons to refuse a guessed model or event."""
     name = outcome.variable.text
     if has_single_code(selection, plan.values, plan):
-        problem = f"{name} is 1 in every analysed row, which counts as the event, as in R"
-        yield f"{problem}; if 1 means censored, no row has the event, and otherwise write {name} == 1 in Surv()"
+        problem = f"{name} is 1 in every analysed row, so either every row or no row has the event"
+        yield f"{problem}; if 1 is the event, write {name} == 1 in Surv(), or name it in positive"
     if plan.earlier and not selection.parameters.positive and _has_other_events(outcome, plan.earlier.positive):
         problem = f"an earlier model has other events of {name}, since only the main model's positive is inherited"
         yield f"{problem}; state positive in this model too"
     is_guessed = selection.parameters.model is None and selection.formula.time is None
     if is_guessed and (cause := _doubt_of_model(selection, outcome, codes, plan)):
-        problem = f"{name} has got a {outcome.model} model from its values, although {cause}"
+        problem = f"{name} would get a {outcome.model} model from its values, although {cause}"
         yield f"{problem}; name the model, such as {outcome.model}, or for counts poisson or negbin"
 
 

@@ -73,7 +73,7 @@ class Frame:
     values: Mapping[str, Values]
     """The analysed values of each variable, by key. Only variables outside the model can have missing ones."""
     clusters: Any
-    """The cluster of each row, numbered from 0; ``None`` without ``cluster()``."""
+    """The cluster of each row, numbered from 0. Without ``cluster()`` it is the patient, or ``None``."""
     offered: int
     """The number of rows before the subset."""
     is_partial: bool = False
@@ -101,6 +101,22 @@ class Frame:
     def patients(self) -> Any:
         """A hash of the patient of each analysed row, or ``None``."""
         return self.once("patients", lambda: patients_of(self.offered_patients, self.rows))
+
+    @property
+    def independent_rows(self) -> Any:
+        """The positions among the offered rows of those that the model's errors take for different patients.
+
+        With ``Surv(start, stop, event)``, a patient may have many intervals, and only a second event would matter. The
+        outcome may be coded as 0 and 1, or as 1 and 2, so a site that has nothing but ones counts no event.
+        """
+        formula = self.selection.formula
+        study = self.selection.parameters
+        if formula.start is None or study.robust or not len(self):
+            return self.rows
+        values = self.values[formula.outcome.key]
+        if study.positive:
+            return self.rows[~np.isnan(values.positions(formula.outcome, study.positive))]
+        return self.rows[values.data > values.data.min()]
 
     def numbers(self, variable: Node) -> Floats:
         """Return the values of a variable as numbers; raise `FormulaError` if it has words or dates."""
@@ -138,6 +154,7 @@ def model_frame(
     columns: Mapping[str, Values],
     groups: Mapping[str, Values],
     *,
+    patients: Any = None,
     client: int,
     consent: Consent,
     family: Callable[[str], Family],
@@ -175,7 +192,8 @@ def model_frame(
         selection=selection,
         rows=rows,
         values=values,
-        clusters=_clusters(formula.cluster, groups, rows),
+        clusters=_clusters(formula.cluster, groups, patients, rows),
+        offered_patients=patients,
         offered=len(is_analysed),
         eligible=int(is_eligible.sum()),
         missing=tuple(missing),
@@ -215,11 +233,16 @@ def _check_values(selection: Selection, values: Mapping[str, Values]) -> None:
             raise FormulaError(f"the time {time.text} is negative in some rows; correct them, or use a subset")
 
 
-def _clusters(cluster: Node | None, groups: Mapping[str, Values], rows: Any) -> Any:
+def _clusters(cluster: Node | None, groups: Mapping[str, Values], patients: Any, rows: Any) -> Any:
     """Number the cluster of each analysed row. With ``cluster(.site)``, all rows of the site are one."""
-    if cluster is None:
+    if cluster is None and patients is None:
         return None
-    codes = groups[name_key(cluster.name)].data[rows] if cluster.columns else np.zeros(len(rows))
+    if cluster is None:
+        codes = patients[rows]
+    elif cluster.columns:
+        codes = groups[name_key(cluster.name)].data[rows]
+    else:
+        codes = np.zeros(len(rows))
     # Numbered by their first rows, so that the order of sums does not depend on how a file was saved.
     _, first_rows, cluster_of_row = np.unique(codes, return_index=True, return_inverse=True)
     rank_by_first_row = np.argsort(np.argsort(first_rows))

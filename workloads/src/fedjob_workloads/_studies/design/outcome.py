@@ -246,22 +246,22 @@ def _events(selection: Selection, levels: Levels, values: frozenset[str], plan: 
 
 def _ordinal(variable: Node, model: str, levels: Levels | None, ordered: Collection[str]) -> Outcome:
     """Return an outcome with ordered levels. Words need a stated order, in the formula or as an ``ordered`` column."""
-    has_no_stated_order = _has_no_stated_order(variable) and source_column(variable) not in ordered
+    is_merely_sorted = has_no_stated_order(variable) and source_column(variable) not in ordered
     is_numeric = all(map(is_number, levels or ()))
-    if levels is None or (has_no_stated_order and not is_numeric):
+    if levels is None or (is_merely_sorted and not is_numeric):
         name = visible_columns(variable)[0].text
         remedy = f'state its order, as in ordered({name}, levels = c("low", "middle", "high"))'
         raise FormulaError(f"the outcome {variable.text} has {shortened(levels or ['no levels'], 8)}; {remedy}")
     if len(levels) < 3:
         raise FormulaError(f"the outcome {variable.text} has only {len(levels)} values; use the model logistic")
-    if has_no_stated_order and not variable.is_call("relevel"):
+    if is_merely_sorted and not variable.is_call("relevel"):
         levels = in_order(levels)  # by value, since data.parameters.reference may have moved one to the front
     return Outcome(variable, model, levels)
 
 
-def _has_no_stated_order(variable: Node) -> bool:
+def has_no_stated_order(variable: Node) -> bool:
     """Return whether the levels are merely sorted, as those of ``grade``, ``ordered(grade)`` and ``ifelse`` are."""
     if variable.is_call(*WRAPPERS, *FACTORS, "relevel"):
         arguments = bound(variable)
-        return "levels" not in arguments and _has_no_stated_order(arguments["x"])
+        return "levels" not in arguments and has_no_stated_order(arguments["x"])
     return not variable.is_call("cut")

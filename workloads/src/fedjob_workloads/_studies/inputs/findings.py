@@ -1,11 +1,13 @@
-"""Word the warnings about sites that differ in a study's subset, dates or computed terms.
+"""Word the errors and warnings about sites that differ in a study's subset, dates or computed terms.
 
 A flag such as ``2/far`` says that a site stands out in the input at position 2. Flags follow from a site's outline. The
-operator adds the warnings to those that compare the sites' columns before round 1. Reports print them, so they quote
+operator adds the findings to those that compare the sites' columns before round 1. Reports print them, so they quote
 only the study, and no data.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import TypeAlias
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
@@ -13,9 +15,12 @@ from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._survey import warnings as _warnings
 from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._survey.rules import CODINGS
-from fedjob_protocol._survey.warnings import _AS_GAP, CHECK_UNIT, RECODE, SOME_SITE
+from fedjob_protocol._survey.warnings import _AS_GAP, CHECK_UNIT, GAP_OR_VALID, RECODE, SOME_SITE
 from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, share_flag, sites_by_flag
 from fedjob_workloads._studies.survival.advice import competing_events
+
+_SitesWith: TypeAlias = Callable[[InputFlag | tuple[int, int]], str]
+"""Returns the sites that have raised a flag or a coding for one input."""
 
 
 def plain_findings(inputs: Sequence[StudyInput], sites: Mapping[str, SiteOutline]) -> Findings:
@@ -36,10 +41,17 @@ def masked_findings(inputs: Sequence[StudyInput], counts: Mapping[str, int]) -> 
 
 def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Findings:
     """Return the findings, given the sites that have raised each flag."""
+    errors: list[str] = []
     warnings: list[str] = []
     notes: list[str] = []
     for position, study_input in enumerate(inputs):
-        warnings += _input_warnings(study_input, position, sites)
+        sites_with = partial(_sites_with, sites, position)
+        placeholders = warnings if study_input.may_be_excluded else errors
+        placeholders += _placeholders(study_input, sites_with)
+        if other_coding := _other_coding(study_input, sites_with):
+            errors.append(other_coding)
+        else:
+            warnings += _input_warnings(study_input, sites_with)
         if where := sites.get(share_flag(position)):
             problem = f"the subset {study_input.name} keeps a very different share of the rows than at the other sites"
             warnings.append(f"{where}: {problem}; check the units, codes and missing values of its columns there")
@@ -54,34 +66,43 @@ def described(inputs: Sequence[StudyInput], sites: Mapping[str, str]) -> Finding
         warnings.append(
             f"{sites[OTHER_SHARE]}: {problem}; check the units, codes and missing values of {columns} there"
         )
-    return Findings(warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])
+    return Findings(errors=[*dict.fromkeys(errors)], warnings=[*dict.fromkeys(warnings)], notes=[*dict.fromkeys(notes)])
 
 
-def _input_warnings(study_input: StudyInput, position: int, sites: Mapping[str, str]) -> Iterator[str]:
-    def sites_with(flag: InputFlag | tuple[int, int]) -> str:
-        return sites.get(flag_name(position, flag), "")
+def _sites_with(sites: Mapping[str, str], position: int, flag: InputFlag | tuple[int, int]) -> str:
+    return sites.get(flag_name(position, flag), "")
 
+
+def _placeholders(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
     name = repr(study_input.name)
     if where := sites_with(InputFlag.MISSING_CODE):
         yield _warnings.missing_code(where, name)
     if where := sites_with(InputFlag.PLACEHOLDER_DATE):
         problem = "has a date such as 1900-01-01 or 9999-12-31 that stands out from all its others"
-        yield f"{where}: column {name} {problem}; if that stands for a missing value, {_AS_GAP}"
-    if where := sites_with(InputFlag.CONSTANT):
-        yield f"{where}: column {name} is constant there; if that is a code for a missing value, {_AS_GAP}"
-    if sites_with(InputFlag.CENSORED_CODES):
-        yield competing_events(study_input.name)
-    codings = {}
-    for coding in CODINGS:
-        if where := sites_with(coding):
-            codings[coding] = where.replace(SOME_SITE, "one or more sites")  # avoids "at at least one site"
+        yield f"{where}: column {name} {problem}; {GAP_OR_VALID}"
+
+
+def _other_coding(study_input: StudyInput, sites_with: _SitesWith) -> str | None:
+    name = repr(study_input.name)
+    # "at at least one site" would read badly.
+    codings = {each: where.replace(SOME_SITE, "one or more sites") for each in CODINGS if (where := sites_with(each))}
     if line := _warnings.other_codes(name, codings):
-        yield line
-    elif where := sites_with(InputFlag.OTHER_SPELLING):
+        return line
+    if where := sites_with(InputFlag.OTHER_SPELLING):
         values = shortened([*map(repr, study_input.named_values)], 5)
         problem = f"lacks a value that the subset names ({values}), and has one that other sites lack"
-        yield f"{where}: column {name} {problem}; if they mean the same, spell them alike with {RECODE}"
-    elif where := sites_with(InputFlag.FAR):
+        remedy = f"in {RECODE}, map it under values, or list it under valid if it means something else"
+        return f"{where}: column {name} {problem}; {remedy}"
+    return None
+
+
+def _input_warnings(study_input: StudyInput, sites_with: _SitesWith) -> Iterator[str]:
+    if where := sites_with(InputFlag.CONSTANT):
+        problem = f"{where}: column {study_input.name!r} is constant there"
+        yield f"{problem}; if that is a code for a missing value, {_AS_GAP}"
+    if sites_with(InputFlag.CENSORED_CODES):
+        yield competing_events(study_input.name)
+    if where := sites_with(InputFlag.FAR):
         problem = f"{where}: {_subject(study_input)} has a median far from that of the others"
         if study_input.kind is InputKind.SUBSET_COLUMN:
             yield f"{problem} before the subset applies; {CHECK_UNIT}"

@@ -132,7 +132,7 @@ class InputSurvey(SurveyCheck[AskedInputs]):
         sites = {name: answers[client] for client, name in distinct_names(self.site_names, answers).items()}
         for name, outline in sites.items():
             if len(outline.inputs) != len(inputs):
-                raise AlgorithmError(f"{name}: describes other inputs than the study has; upgrade its client")
+                raise AlgorithmError(f"{name}: describes other inputs than the study has")
         return replace(state, result=plain_findings(inputs, sites))
 
     @override
@@ -175,7 +175,8 @@ class InputComparison(SurveyCheck[PooledOutline]):
         if not outline.is_partition:  # sites that divide one file differ by design
             # The job warns if two sites are nearly far. This site cannot see the other, so it always tells its owner.
             logged = {flag.replace(InputFlag.NEARLY_FAR, InputFlag.FAR): THIS_SITE for flag in flags}
-            site.tell_owner(self.title, described(inputs, logged).warnings)
+            findings = described(inputs, logged)
+            site.tell_owner(self.title, [*findings.errors, *findings.warnings])
         return {EXAMPLES: outline.analysed, **dict.fromkeys(flags, 1)}
 
     @override

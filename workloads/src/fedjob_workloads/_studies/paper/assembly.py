@@ -14,8 +14,6 @@ from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metric
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
-from fedjob_protocol._statistics.comparison import may_compare
-from fedjob_protocol._survey.warnings import DEPENDENT_ROWS
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
@@ -103,7 +101,6 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
         "warnings": (
             *([] if failure is None else [failure_warning(failure)]),
             *map(names.text, result.warnings),
-            *_dependent_rows(words),
             *_safe_survey_warnings(report.warnings, tiny_sites),
         ),
         "notes": (*map(names.text, result.notes), *_notes_on_rows_without_arm(result, arms, min_count), *report.notes),
@@ -255,14 +252,6 @@ def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:
     sizes[by] = {group.level: group.rows for group in baseline.groups}
     sizes[words.by or by] = sizes[by]
     return sizes
-
-
-def _dependent_rows(words: Wording) -> Iterator[str]:
-    """Warn of patients with several rows in a part of a project's sample, where sites raise no flag for that."""
-    results = words.job_results
-    allows_for_them = words.formula.cluster is not None or words.formula.start is not None
-    if results.has_dependent_rows and not allows_for_them and not may_compare(results.survey.sites[0].summary):
-        yield DEPENDENT_ROWS
 
 
 def _safe_survey_warnings(warnings: Sequence[str], tiny_sites: Sequence[str]) -> list[str]:

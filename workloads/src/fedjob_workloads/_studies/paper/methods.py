@@ -183,8 +183,8 @@ def _standard_errors(words: Wording, reworded: Mapping[Subject, str]) -> Iterato
         return
     if "errors" in reworded:
         yield reworded["errors"]
-    elif cluster := words.formula.cluster:
-        yield f"Standard errors were robust to clustering by {words.name_of(cluster)} (sandwich estimator, HC0)."
+    elif words.cluster:
+        yield f"Standard errors were robust to clustering by {words.cluster} (sandwich estimator, HC0)."
     elif fit.errors == "Robust":
         yield "Standard errors were robust (sandwich estimator, HC0)."
     else:

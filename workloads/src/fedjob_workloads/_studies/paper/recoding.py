@@ -24,6 +24,8 @@ _RULES: Final = {
     "missing": "{} taken as missing",
     "values": "recoded {}",
     "codes": "read as codes, not labels",
+    "verbatim": "read as codes, as they are written",
+    "valid": "{} kept as true values",
     "below": "values below a limit taken as {}",
     "above": "values above a limit taken as {}",
     "factor": "multiplied by {}",

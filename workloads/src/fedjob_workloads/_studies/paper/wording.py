@@ -178,6 +178,14 @@ class Wording:
         """True for a Poisson regression of a yes-or-no outcome without an offset for the time at risk."""
         return self.family.has_poisson_variance and bool(self.result.events) and not self.formula.offsets
 
+    @property
+    def cluster(self) -> str | None:
+        """The name of the unit by which the errors are clustered."""
+        if self.formula.cluster:
+            return self.name_of(self.formula.cluster)
+        fit = self.result.regression
+        return "patient" if fit and fit.errors == "Clustered" else None
+
     def name_of(self, node: Node) -> str:
         """Return the name of a variable of the formula."""
         return "site" if node.is_constant(SITE) else self.names.shown(label((node,)))

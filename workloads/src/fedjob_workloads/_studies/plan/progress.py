@@ -39,6 +39,7 @@ from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
 from fedjob_workloads._studies.rounds.view import CENSUS, View
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.order import SECTIONS
+from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.table_one import TableOneSection
 
 DESCRIPTIVE: Final = (FlowSection, TableOneSection)
@@ -59,6 +60,10 @@ class Progress:
         self._memories = _by_task(state.arrays)
         self._notes = dict(state.notes)
         """Also has the failures that planning finds. They follow from the state, so all programs find the same."""
+        if any(name.endswith(CENSUS) and "dependent" not in memory for name, memory in self._memories.items()):
+            # The checkpoint is of release 0.5.0, whose errors may be too small. So the study begins again.
+            self._memories = {}
+            self._notes = {}
         self._is_roll_call = self._is_plan and not self._memories and not state.preparation.design.clearance
 
     def ask(self) -> dict[str, StudySum]:
@@ -90,7 +95,7 @@ class Progress:
         totals_by_task = _by_task(totals.values)
         if self._is_roll_call:
             memory = roll_call.update(totals_by_task[ROLL_CALL], totals.weights)
-            return state.replace(arrays=prefixed(ROLL_CALL, as_arrays(memory)))
+            return state.replace(arrays=prefixed(ROLL_CALL, as_arrays(memory)), notes={})
         tasks = self._round
         memories = dict(self._memories)
         failures: dict[str, Exception] = {}
@@ -189,9 +194,11 @@ class Progress:
         return tasks
 
     def _record(self, notes: dict[str, str], model: str, error: Exception) -> None:
-        """Note a failure, or raise it if the study has no other model."""
+        """Note a failure, or raise it if the study has no other model, or the plan has to be corrected."""
         if not self._is_plan:
             raise error
+        if isinstance(error, UnsettledError):
+            raise AlgorithmError(in_model(model, str(error)))
         if model != MAIN or self._note("failure", model) in notes:
             notes[self._note("ended", model)] = "1"
         notes.setdefault(self._note("failure", model), str(error)[:MAX_MESSAGE])

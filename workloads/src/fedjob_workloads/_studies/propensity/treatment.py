@@ -80,8 +80,7 @@ class TreatmentModel:
 
     @cached_property
     def _fit(self) -> NewtonFit:
-        has_clusters = self.view.formula.cluster is not None
-        return TreatmentFit(GlmLikelihood(self.design, self.arms), self.view.rows, is_robust=has_clusters)
+        return TreatmentFit(GlmLikelihood(self.design, self.arms), self.view.rows, is_robust=self.view.is_clustered)
 
     def tasks(self) -> Mapping[str, Task]:
         """Return the next task."""

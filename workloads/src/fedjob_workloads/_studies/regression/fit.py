@@ -17,20 +17,13 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import (
-    MAX_STEPS,
-    are_unbounded,
-    basis_of,
-    capped,
-    has_stalled,
-    newton_step,
-)
+from fedjob_protocol._numerics.estimability import MAX_STEPS, Derivatives, advance, are_unbounded, basis_of
 from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
 from fedjob_workloads._studies.consent import sent
@@ -39,18 +32,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
 
-CONVERGED: Final = 1e-15
-"""Squared length of a step in standard errors below which the estimates are final."""
 NOT_CONVERGED: Final = f"the fit has not converged within {MAX_STEPS} steps"
-
-
-class Derivatives(NamedTuple):
-    """A likelihood of all sites at one point."""
-
-    loss: float
-    """Half the deviance."""
-    score: Floats
-    information: Floats
 
 
 class Likelihood(ABC):
@@ -191,7 +173,7 @@ class NewtonFit(Estimator):
         blocks = self._scores(memory, frame)
         if frame.clusters is None:
             zero = np.zeros((len(parameters), len(parameters)))  # a stratum without events has no block
-            return {"variance": sum((scores.T @ scores for _, scores in blocks), start=zero), "clusters": 0}
+            return {"variance": sum((scores.T @ scores for _, scores in blocks), start=zero), "clusters": len(frame)}
         cluster_scores = np.zeros((frame.clusters.max() + 1, len(parameters)))
         for rows, scores in blocks:
             np.add.at(cluster_scores, frame.clusters[rows], scores)
@@ -223,26 +205,7 @@ class NewtonFit(Estimator):
         return after
 
     def _step(self, memory: Memory, parameters: Floats, derivatives: Derivatives) -> Memory:
-        """Return the entries of the memory that change: for a halved step, for the result, or for a new step."""
-        loss, score, information = derivatives
-        is_least_squares = self.likelihood.is_least_squares
-        is_first = "loss" not in memory
-        if not is_first and not is_least_squares:
-            rounding = 1e-10 * (self.rows + abs(memory["loss"]))
-            if loss > memory["loss"] + rounding:  # the last step went too far
-                return {"at": (parameters + memory["accepted"]) / 2}
-
-        change, gain, covariance, flat = newton_step(memory["directions"], score, information)
-        if is_least_squares:
-            is_final = not is_first  # the second evaluation gives the residuals
-        else:
-            is_final = gain < CONVERGED or has_stalled(gain, memory.get("gain", math.inf))
-        if is_final:
-            estimate = parameters + change
-            return {"at": parameters, "estimate": estimate, "loss": loss, "covariance": covariance, "flat": flat}
-        if not is_least_squares:
-            change = capped(change, parameters)
-        return {"at": parameters + change, "accepted": parameters, "loss": loss, "gain": gain}
+        return advance(memory, parameters, derivatives, self.rows, is_least_squares=self.likelihood.is_least_squares)
 
     def _scores(self, memory: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
         """Yield blocks of rows with the scores whose products enter the sandwich."""

@@ -22,7 +22,6 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import BLOCK_ROWS, Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.regression.dispersion import DispersionCheck
 from fedjob_workloads._studies.regression.fit import Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
@@ -76,16 +75,6 @@ class GlmModel(Model):
         intercept = site_intercept(frame, outcome, design.offset(frame)) or 0.0  # 0 if the best one is infinite
         return NewtonFit(GlmLikelihood(design, outcome, intercept), len(frame), is_robust)
 
-    @override
-    def checked(self, main: Estimator) -> Task:
-        view = self.view
-        is_count = view.outcome.family.has_poisson_variance and not view.outcome.events
-        if not is_count or "fraction" in view.codes:  # other outcomes have a warning of their own
-            return main
-        kind = _GlmWithinSites if view.formula.has_site_intercepts else GlmLikelihood
-        likelihood = kind(view.design, view.outcome, float(view.memory(START).get("intercept", 0)))
-        return DispersionCheck(main, likelihood, view.rows, has_terms=bool(view.formula.terms))
-
     def _fit(self, likelihood: Likelihood, *, is_robust: bool, site_parameters: int = 0) -> NewtonFit:
         if self.weights:
             return WeightedFit(likelihood, self.view.rows, site_parameters=site_parameters, weights=self.weights)
@@ -124,10 +113,6 @@ class GlmLikelihood(Likelihood):
     def scores(self, parameters: Floats, interim: Memory, frame: Frame) -> Iterator[tuple[slice, Floats]]:
         for block in self._blocks(parameters, frame):
             yield block.rows, block.x * block.scores[:, None]
-
-    def residuals(self, parameters: Floats, frame: Frame) -> Iterator[tuple[Floats, Floats]]:
-        """Yield blocks of rows with the residual of each, and the variance that the model assumes for it."""
-        return ((block.scores, block.weights) for block in self._blocks(parameters, frame))
 
     def _blocks(self, parameters: Floats, frame: Frame) -> Iterator[_Block]:
         offset = self.design.offset(frame)

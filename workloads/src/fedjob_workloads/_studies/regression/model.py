@@ -54,10 +54,6 @@ class Model(ABC):
         """
         return None
 
-    def checked(self, main: Estimator) -> Task:
-        """Return the task of the fit with all terms and without robust errors. It may also test the variance."""
-        return main
-
     def warnings(self, estimates: Estimates) -> Iterable[str]:  # noqa: ARG002 - for subclasses
         """Return the warnings about the main fit that only this kind of regression has."""
         return ()

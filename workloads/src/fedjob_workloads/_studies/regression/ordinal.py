@@ -23,13 +23,14 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.declaration import Link, ModelTraits, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.regression.fit import Derivatives, Estimates, Estimator, Likelihood, NewtonFit
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task

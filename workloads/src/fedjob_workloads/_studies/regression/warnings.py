@@ -16,8 +16,6 @@ from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
 from fedjob_protocol.strategies._diagnostics import SEPARATED, changes_much
-from fedjob_workloads._studies.regression.dispersion import PEARSON, is_too_large
-from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.rounds.view import View
 
 FEW_CLUSTERS: Final = 30
@@ -26,8 +24,8 @@ PERFECT: Final = 1e-20
 """The share of the null deviance below which the residuals are only rounding."""
 
 
-def regression_warnings(view: View, regression: Regression, main: Memory) -> Iterator[str]:
-    """Yield the warnings about missing estimates, confounding by site and invalid intervals; ``main`` is the fit."""
+def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
+    """Yield the warnings about missing estimates, confounding by site and few clusters."""
     yield from _missing_estimates(regression)
     yield from _separation(view, regression)
     deviance = regression.deviance
@@ -38,9 +36,6 @@ def regression_warnings(view: View, regression: Regression, main: Memory) -> Ite
         yield from _confounding(view, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
         yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
-    has_robust_errors = regression.errors != "Model"
-    if view.outcome.family.has_poisson_variance and not has_robust_errors:
-        yield from _dispersion(view, regression, main)
 
 
 def _missing_estimates(regression: Regression) -> Iterator[str]:
@@ -50,20 +45,6 @@ def _missing_estimates(regression: Regression) -> Iterator[str]:
             names_by_reason.setdefault(reason, []).append(term_name(coefficient.parts))
     for reason, names in names_by_reason.items():
         yield f"there is no estimate of {shortened(names, 6)}: {reason}"
-
-
-def _dispersion(view: View, regression: Regression, main: Memory) -> Iterator[str]:
-    """Warn if the outcome does not have the variance of a Poisson count."""
-    residual_degrees = view.rows - regression.parameters
-    is_binary = bool(view.outcome.events)
-    is_overdispersed = PEARSON in main or is_too_large(regression.deviance or 0, residual_degrees)
-    if is_binary and not view.formula.offsets:
-        yield "the outcome is yes or no, so the intervals of these risk ratios are too wide; set robust"
-    elif "fraction" in view.codes:
-        yield "the outcome has fractions, so it is no count and the intervals do not hold; set robust"
-    elif not is_binary and is_overdispersed:
-        remedy = "set robust, or use the model negbin"
-        yield f"the counts vary more than the model assumes, so the intervals are too narrow; {remedy}"
 
 
 def _separation(view: View, regression: Regression) -> Iterator[str]:

@@ -25,7 +25,7 @@ from fedjob_protocol._federation.names import MAX_SITES
 from fedjob_protocol._formula import functions, sites
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
-from fedjob_protocol._numerics.patients import count_patients
+from fedjob_protocol._numerics.patients import count_patients, has_repeats, patients_of
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
@@ -73,6 +73,8 @@ class Census:
         self.clearance = preparation.design.clearance
         self.ordered = frozenset(preparation.design.order or ()).difference(preparation.design.reference)
         """The columns whose levels have the order in ``data.parameters.order``."""
+        self.referenced = frozenset(preparation.design.reference)
+        """The columns whose first level is stated in ``data.parameters.reference``."""
         self._surveyed = {feature.key: feature.levels for feature in preparation.features}
 
     @cached_property
@@ -124,6 +126,7 @@ class Census:
                 3, about="the numbers of rows in the file, in the subset, and without missing values"
             ),
             "partial": sent.flags.sum(about="whether some rows of the file are held out"),
+            "dependent": sent.flags.sum(about="whether some patient has several rows"),
             "gaps": sent.counts.sum(
                 (2, required), about="for each variable, the rows in which it is missing or undefined"
             ),
@@ -187,6 +190,7 @@ class Census:
         sums = {
             "rows": [frame.offered, frame.eligible, len(frame)],
             "partial": float(frame.is_partial),
+            "dependent": float(_has_dependent_rows(frame)),
             "gaps": [frame.missing, frame.undefined],
             "kinds": np.array(kinds, dtype=float).T,
             "levels": np.concatenate([np.zeros(0), *counts]),
@@ -216,7 +220,9 @@ class Census:
         for name, count in zip(self._named_sites, totals.get("named", ()), strict=True):
             if not count:
                 raise FormulaError(f"the subset names the site {name!r}, which the job does not have; correct it")
-        flags = {name: np.sign(totals[name]) for name in ("partial", "kinds", "codes", "words", "refusals")}
+        flags = {
+            name: np.sign(totals[name]) for name in ("partial", "dependent", "kinds", "codes", "words", "refusals")
+        }
         if self._has_scores:
             flags["ungrouped"] = np.sign(totals["ungrouped"])
         if self._client_slots:
@@ -234,9 +240,6 @@ class Census:
 
     def level_rows(self, memory: Memory) -> dict[str, dict[str, int]]:
         """Return the rows of each level that occurs, by the key of its variable."""
-        if (memory["levels"] < _BLINDED).any():  # an aggregator of release 0.4.0 takes the noise for rows
-            problem = "a site withholds the counts of a small group, which this job's aggregator cannot leave out"
-            raise FormulaError(f"statistics.allowSmallGroups: {problem}; upgrade it, or change by or describe")
         counts = map(int, memory["levels"].tolist())  # the levels of all variables follow each other
         level_rows = {}
         for node, levels in self.candidates.items():
@@ -276,6 +279,14 @@ def _cleared_flow(frame: Frame, clearance: Clearance) -> dict[str, Any]:
     is_counted = [node not in uncounted for node in selection.required]
     gaps = np.array([frame.missing, np.sign(frame.undefined)]) * is_counted
     return {"rows": [frame.offered, eligible, len(frame)], "gaps": gaps}
+
+
+def _has_dependent_rows(frame: Frame) -> bool:
+    """Return whether a patient has several rows. In a pooled analysis, that must not depend on a site's few rows."""
+    clearance = frame.consent.clearance
+    if clearance and clearance.is_pooled:
+        return has_repeats(frame.offered_patients)
+    return has_repeats(patients_of(frame.offered_patients, frame.independent_rows))
 
 
 def _analysed_keys(selection: Selection) -> set[str]:

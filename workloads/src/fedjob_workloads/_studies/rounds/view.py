@@ -14,7 +14,6 @@ from typing import Any, Final
 from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.study_result import site_level
-from fedjob_workloads._studies.design.guesses import check_guessed_model
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, PlanOutcome, outcome_of, values_of
 from fedjob_workloads._studies.rounds.census import Census
@@ -50,6 +49,11 @@ class View:
         self.clearance = census.clearance
         """In a project: the verdict of its sites, with the figures that none of them sends."""
 
+        self.is_clustered = self.formula.cluster is not None or bool(self.counts["dependent"])
+        """True with ``cluster()``, and if ``data.parameters.group`` shows that patients have several rows."""
+        self.is_robust = self.is_clustered or self.parameters.has_robust_errors
+        """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
+
         # These are true if all sites consent. Each still checks its own policy before it answers.
         refuses_event_times, refuses_quantiles = self.counts["refusals"]
         self.has_event_times = not refuses_event_times
@@ -70,6 +74,12 @@ class View:
         self.lacks_groups = census.lacks_groups(self.level_rows)
         """True if a site withholds the groups of ``by``, so that nothing is divided by them."""
 
+    @cached_property
+    def gaps(self) -> dict[str, int]:
+        """By the key of a required variable: the eligible rows with an empty cell."""
+        missing, undefined = self.counts["gaps"]
+        return dict(zip((node.key for node in self.selection.required), missing - undefined, strict=True))
+
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""
         return self._memories.get(task, {})
@@ -89,12 +99,8 @@ class View:
     @cached_property
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
-        outcome = outcome_of(
-            self.selection, self._outcome_levels, self.codes, self.plan_outcome, ordered=self.census.ordered
-        )
-        if not self.clearance:  # a project does not tell whether these numbers are whole, and only warns
-            check_guessed_model(self.selection, outcome, self.codes)
-        return outcome
+        levels = self._outcome_levels
+        return outcome_of(self.selection, levels, self.codes, self.plan_outcome, ordered=self.census.ordered)
 
     @cached_property
     def plan_outcome(self) -> PlanOutcome:

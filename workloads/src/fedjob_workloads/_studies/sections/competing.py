@@ -116,7 +116,7 @@ class CompetingSection(Section):
         counts = self.view.memory(CAUSE_TABLE)
         if np.count_nonzero([counts["events"], counts["competing"]], axis=-1).max() > self._most_points:
             yield "the curves keep only some of their points, but stated times and tests use all"
-        if formula.cluster or formula.strata:
+        if self.view.is_clustered or formula.strata:
             yield "the cumulative incidence and Gray's test ignore strata and clusters"
         if formula.start:
             yield (
@@ -162,7 +162,7 @@ class CompetingSection(Section):
         model = CoxModel(view)
         if not model.is_ready or not view.formula.terms or not cause.occurs:
             return None
-        is_robust = view.parameters.robust or view.formula.cluster is not None
+        is_robust = view.parameters.robust or view.is_clustered
         if cause.code == EVENT:
             return model.estimator(view.design, is_robust=is_robust)
         timeline = self._exits.of(cause.code) if self._exits else None

@@ -118,7 +118,7 @@ class EffectsSection(Section):
     def _risks(self) -> Risks:
         model = self._regression.model
         assert isinstance(model, CoxModel)
-        likelihood = model.likelihood(self.view.design, is_robust=self._regression.is_robust)
+        likelihood = model.likelihood(self.view.design, is_robust=self.view.is_robust)
         baseline = baseline_hazard(self.view, self.view.memory(MAIN))
         assert isinstance(likelihood, AcrossSites)
         assert baseline is not None

@@ -1,7 +1,7 @@
 """The section of a study's results that tells how many rows reached the model, and why the others did not.
 
 All figures come from the census in round 1, as ``view.counts``, so this section asks for no further sums. It ends the
-study if no row is left, and warns of excluded rows, misspelt words and a doubtful model or event.
+study if no row is left or its meaning is not settled, and warns of excluded rows.
 """
 
 from collections.abc import Iterator, Mapping
@@ -10,22 +10,19 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._formula.sites import names_sites
 from fedjob_protocol._formula.terms import label
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_outcomes import MANY_GAPS
 from fedjob_protocol._schemas.study_result import Flow, site_level
-from fedjob_protocol._survey.events import event_warnings
-from fedjob_protocol._survey.rules import has_many_gaps
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.summary import MIN_CELL
-from fedjob_workloads._studies.design.guesses import guess_warnings
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.sections.refusals import check_settled, unknown_words
 from fedjob_workloads._studies.survival.warnings import survival_warnings
 
 MIN_COMPLETE_SHARE: Final = 0.5
@@ -39,7 +36,7 @@ class FlowSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.flow.eligible:
             # A misspelt word, as in arm == "plcebo", is the likely cause and the more helpful message.
-            raise FormulaError(next(self._unknown_words(), f"no row of any site is in the subset; {self._remedy}"))
+            raise FormulaError(next(unknown_words(self.view), f"no row of any site is in the subset; {self._remedy}"))
         if not self.view.rows and not self.flow.missing:  # a project has withheld the cause
             raise FormulaError("no complete row is in the subset; use fewer columns, or a wider subset")
         if not self.view.rows:
@@ -47,6 +44,7 @@ class FlowSection(Section):
             raise FormulaError(
                 f"no row is complete; most missing values are in {variable}, so leave that out or correct it"
             )
+        check_settled(self.view)
         return {}
 
     @property
@@ -74,9 +72,7 @@ class FlowSection(Section):
     def warnings(self) -> Iterator[str]:
         view = self.view
         flow = self.flow
-        yield from self._unknown_words()
-        yield from self._event_warnings()
-        yield from guess_warnings(view.selection, view.outcome, view.codes, view.plan_outcome)
+        yield from unknown_words(view)
         yield from survival_warnings(view)
         if not self._selects_sites:
             yield from self._empty_sites("check the codes, units and missing values there")
@@ -112,21 +108,10 @@ class FlowSection(Section):
             yield f"{names}: no complete row is in the subset; {comment}"
 
     def _missing_outcomes(self) -> str | None:
-        """Return the warning of many rows without an outcome. Those that have a time may be the censored ones."""
-        view = self.view
-        formula = view.formula
-        missing_counts, undefined_counts = view.counts["gaps"]
-        keys = (node.key for node in view.selection.required)
-        gaps = dict(zip(keys, missing_counts - undefined_counts, strict=True))
-        eligible = self.flow.eligible
-        if formula.time and formula.time not in withheld_gaps(view.selection, view.clearance):
-            only_without_event = gaps.get(formula.outcome.key, 0) - gaps.get(formula.time.key, 0)
-            if has_many_gaps(only_without_event, eligible):
-                problem = f"{formula.outcome.text} is missing in many rows that have a time"
-                remedy = "if an empty cell means no event, fill in a value such as censored"
-                return f"{problem}; these rows are left out, as in R, and do not count as censored; {remedy}"
+        """Return the warning of many rows without an outcome."""
+        formula = self.view.formula
         for node in filter(None, (formula.outcome, formula.time)):
-            if gaps.get(node.key, 0) > max(2 * MIN_CELL, MANY_GAPS * eligible):
+            if self.view.gaps.get(node.key, 0) > max(2 * MIN_CELL, MANY_GAPS * self.flow.eligible):
                 problem = f"{node.text} is missing in more than {MANY_GAPS:.0%} of the rows"
                 return f"{problem}, which are left out; the rest may not be typical"
         return None
@@ -169,21 +154,3 @@ class FlowSection(Section):
         """The name of the variable that is missing in the most rows."""
         missing = self.flow.missing
         return max(missing, key=lambda name: missing[name])
-
-    def _event_warnings(self) -> Iterator[str]:
-        view = self.view
-        outcome = self.view.outcome
-        if not outcome.events:
-            return
-        name = label((outcome.variable,))
-        others = [level for level in outcome.levels if level not in outcome.events]
-        # With the codes 1 and 2, R's Surv() takes 2 as the event.
-        is_convention = view.formula.time is not None and outcome.events == ("2",)
-        is_expression = source_column(outcome.variable) is None  # such as status == 2
-        is_stated = bool(view.parameters.positive) or is_expression or is_convention
-        yield from event_warnings(name, outcome.events, others, is_stated=is_stated, parameters="strategy.parameters")
-
-    def _unknown_words(self) -> Iterator[str]:
-        for (node, word), is_common in zip(self.view.census.words, self.view.counts["words"], strict=True):
-            if not is_common:
-                yield f"{node.text} is compared with {word!r}, which is no common value at any site; check its spelling"

@@ -49,7 +49,7 @@ class PeriodsSection(Section):
             HazardEffect(parts=column.parts, period=period, effect=self._effect(position))
             for position, (column, period) in enumerate(self._likelihood.layout)
         )
-        test = self._wald_test() if self._main.is_robust else self._deviance_test()
+        test = self._wald_test() if self.view.is_robust else self._deviance_test()
         return {"periods": PeriodModel(coefficients=coefficients, test=test)}
 
     @cached_property
@@ -64,12 +64,12 @@ class PeriodsSection(Section):
     def _likelihood(self) -> PeriodLikelihood:
         model = self._main.model
         assert isinstance(model, CoxModel)
-        whole = model.likelihood(self.view.design, is_robust=self._main.is_robust)
+        whole = model.likelihood(self.view.design, is_robust=self.view.is_robust)
         return PeriodLikelihood(self.view, whole, self._term)
 
     @property
     def _fit(self) -> CoxFit:
-        return CoxFit(self._likelihood, self.view.rows, self._main.is_robust)
+        return CoxFit(self._likelihood, self.view.rows, self.view.is_robust)
 
     @property
     def _obstacle(self) -> str | None:

@@ -5,7 +5,6 @@ the weighted arms, and for *overlap*, the range of propensities that both arms h
 number of unweighted rows that would give a mean of the same precision.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final
@@ -26,7 +25,6 @@ from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.propensity.balance import BALANCE, IMBALANCED, Balance
 from fedjob_workloads._studies.propensity.log_odds import FAR_APART, VARIANCE, log_odds
 from fedjob_workloads._studies.propensity.overlap import NO_HISTOGRAM, OVERLAP, Overlap
-from fedjob_workloads._studies.propensity.subgroups import subgroup_warnings
 from fedjob_workloads._studies.propensity.treatment import TREATMENT
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
@@ -38,7 +36,6 @@ SMALL_SHARE: Final = 0.25
 """The effective share of an arm's rows at which the error of its mean has doubled."""
 LEAST_REPRESENTED: Final = 0.9
 """The share of the estimand's patients that the weights of each arm should add up to."""
-_CONTROL: Final = re.compile(r"(placebo|control|untreated|unexposed|usual|standard|sham|never|none|no|not|non)\b.*")
 _NARROW_DOWN: Final = "use the estimand ATO, or a subset of the patients who could get either arm"
 
 
@@ -88,10 +85,6 @@ class PropensitySection(Section):
         if self._weights is None:
             return
         treatment = self._weights.treatment
-        _, treated = treatment.arms.levels
-        if self.view.parameters.estimand == "ATT" and _CONTROL.fullmatch(treated.replace("_", " ")):
-            problem = f"{treatment.name}={treated} counts as treated, so ATT is the effect in these patients"
-            yield f"{problem}; if they are the controls, name that value in data.parameters.reference"
         if terms := treatment.separated_terms:
             problem = f"some values of {shortened(terms, 4)} occur in only one arm"
             yield f"{problem}, so the estimate says nothing about those patients; join rare levels, or use a subset"
@@ -108,7 +101,6 @@ class PropensitySection(Section):
         if self.view.formula.time and by and by.columns != treatment.formula.outcome.columns:
             problem = f"the weights balance the arms of {treatment.name}, so curves by {by.text} remain confounded"
             yield f"{problem}; set by to the treatment"
-        yield from subgroup_warnings(self.view.formula, treatment.formula)
         yield from self._size_warnings()
 
     @override

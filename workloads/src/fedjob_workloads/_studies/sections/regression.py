@@ -55,15 +55,9 @@ class RegressionSection(Section):
         return model_of(self.view)
 
     @property
-    def is_robust(self) -> bool:
-        """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
-        is_always_robust = self._is_weighted or self.view.parameters.family.models_subdistribution
-        return is_always_robust or self.view.parameters.robust or self.view.formula.cluster is not None
-
-    @property
     def fit(self) -> Estimator:
         """The task `MAIN`, once the model is ready."""
-        return self.model.estimator(self.view.design, is_robust=self.is_robust)
+        return self.model.estimator(self.view.design, is_robust=self.view.is_robust)
 
     @cached_property
     def estimates(self) -> Estimates:
@@ -78,10 +72,7 @@ class RegressionSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.model.is_ready:
             return {DESIGN: self.view.standardisation, **self.model.preparations()}
-        tasks: dict[str, Task] = {name: estimator for name, (_, estimator) in self._fits.items()}
-        if not self.is_robust:
-            tasks[MAIN] = self.model.checked(self._fits[MAIN].estimator)
-        return tasks
+        return {name: estimator for name, (_, estimator) in self._fits.items()}
 
     @override
     def results(self) -> Mapping[str, Any]:
@@ -89,7 +80,7 @@ class RegressionSection(Section):
 
     @override
     def warnings(self) -> Iterator[str]:
-        yield from regression_warnings(self.view, self.regression, self.view.memory(MAIN))
+        yield from regression_warnings(self.view, self.regression)
         yield from self.model.warnings(self._estimates[MAIN])
 
     @override
@@ -152,7 +143,7 @@ class RegressionSection(Section):
 
     @property
     def _compares_deviances(self) -> bool:
-        return self.model.has_comparable_deviances and not self.is_robust and not self._is_too_wide_to_refit
+        return self.model.has_comparable_deviances and not self.view.is_robust and not self._is_too_wide_to_refit
 
     def _all_but(self, term: Term) -> list[Term]:
         return [other for other in self.view.formula.terms if other != term]
@@ -190,7 +181,7 @@ class RegressionSection(Section):
         for terms in term_lists:
             name = self._fit_name(terms)
             design = self.view.design.only({(), *terms})  # the empty term is the intercept
-            fits[name] = _Fit(design, self.model.estimator(design, is_robust=self.is_robust and name != NULL))
+            fits[name] = _Fit(design, self.model.estimator(design, is_robust=self.view.is_robust and name != NULL))
         if self._is_weighted:
             fits.update(self._unweighted_fits())
         # In a project, the difference between this fit and the main one could show the sums of a small site.
@@ -239,9 +230,9 @@ class RegressionSection(Section):
 
     @property
     def _kind_of_errors(self) -> Literal["Model", "Robust", "Clustered"]:
-        if self.view.formula.cluster:
+        if self.view.is_clustered:
             return "Clustered"
-        return "Robust" if self.is_robust else "Model"
+        return "Robust" if self.view.is_robust else "Model"
 
     @property
     def _null_deviance(self) -> float | None:
@@ -256,7 +247,8 @@ class RegressionSection(Section):
         main = self._estimates[MAIN]
         if not main.has_converged:
             raise AlgorithmError(f"{NOT_CONVERGED}; look for extreme values, or use fewer terms")
-        if main.clusters == 1:
+        clusters = main.clusters if self.view.is_clustered else None
+        if clusters == 1:
             raise AlgorithmError("all rows are in one cluster, which gives no standard errors; remove cluster()")
         columns = self.view.design.columns
         coefficients = tuple(
@@ -274,7 +266,7 @@ class RegressionSection(Section):
         return Regression(
             coefficients=coefficients,
             errors=self._kind_of_errors,
-            clusters=main.clusters,
+            clusters=clusters,
             deviance=None if self._is_weighted else main.deviance,
             null_deviance=self._null_deviance,
             parameters=main.rank,

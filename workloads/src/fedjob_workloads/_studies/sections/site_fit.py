@@ -32,8 +32,7 @@ def fit_alone(view: View, design: Design, frame: Frame) -> Estimates:
     """Return the model of a site's rows, with robust errors if the study has them."""
     standardisation = Standardisation(design, len(frame), centres=True)
     standardised = standardisation.standardised(_run_locally(standardisation, frame))
-    is_robust = view.parameters.robust or view.formula.cluster is not None
-    fit = model_of(view).at_one_site(standardised, frame, is_robust=is_robust)
+    fit = model_of(view).at_one_site(standardised, frame, is_robust=view.is_robust)
     return fit.estimates(_run_locally(fit, frame))
 
 

@@ -107,7 +107,7 @@ class SurvivalSection(Section):
         if untested := [name for name, test in self._proportionality_tests if not test]:
             reason = "that needs an estimate, and events at enough different times"
             yield f"proportional hazards are not tested for {shortened(untested, 6)}: {reason}"
-        if formula.cluster and self._proportionality_tests:
+        if self.view.is_clustered and self._proportionality_tests:
             yield "as in R, the test of proportional hazards ignores the clusters"
         if self._curves:
             yield from self._curve_notes()
@@ -128,10 +128,10 @@ class SurvivalSection(Section):
             yield "the curves keep only some of their points, but medians and tests use all; timeGrid gives fewer times"
         if self._model.weights:  # their errors allow for clusters, and there is no test
             return
-        knows_patients = formula.cluster and formula.cluster.columns  # cluster(id), as opposed to cluster(.site)
+        knows_patients = formula.cluster.columns if formula.cluster else self.view.is_clustered  # not cluster(.site)
         if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
-        if formula.cluster:
+        if self.view.is_clustered:
             yield "the curves and the log-rank test ignore the clusters: each row counts as independent"
         if formula.strata and self._log_rank:
             has_both = self.view.is_done(STRATIFIED_LOG_RANK)

@@ -71,16 +71,10 @@ class StudyDataUse(DataUse):
         return not any(key in selection.surveyed for selection in self._selections)
 
     @override
-    def independent_rows(self, train: Rows) -> Array | None:
-        """Return the rows that the model takes to be of different patients; ``None`` if it allows for clusters."""
-        if self._formula.cluster is not None:
-            return None
-        rows = np.asarray(self._offered_rows[self._frame.rows])
-        has_intervals = self._formula.start is not None  # Surv(start, stop, event)
-        if has_intervals and len(rows):
-            # A patient may have many intervals. Only a second event would break the model's assumption.
-            return np.asarray(rows[self._likely_events()])
-        return rows
+    def independent_rows(self, train: Rows) -> Iterator[Array]:
+        for frame in self._frames:
+            if frame.selection.formula.cluster is None:
+                yield self._offered_rows[frame.independent_rows]
 
     @override
     def by_model(self, train: Rows) -> Iterator[tuple[DataUse, Rows]]:
@@ -115,15 +109,3 @@ class StudyDataUse(DataUse):
         """Return each row's group in Table 1, by the column that the parameter ``by`` names."""
         by = self._selection.by
         return None if by is None else cells_of([self._frame.values[by.key].data])
-
-    def _likely_events(self) -> Array:
-        """Guess the rows with an event: those with a stated ``positive`` value, or else above the lowest value.
-
-        The outcome may be coded as 0 and 1, or as 1 and 2, which only all sites together show. A site that has nothing
-        but ones therefore counts no event.
-        """
-        outcome = self._formula.outcome
-        values = self._frame.values[outcome.key]
-        if self._study.positive:
-            return np.asarray(~np.isnan(values.positions(outcome, self._study.positive)))
-        return np.asarray(values.data > values.data.min())

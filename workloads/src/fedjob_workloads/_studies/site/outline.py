@@ -18,6 +18,7 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_protocol._formula.tree import Node
@@ -26,7 +27,7 @@ from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_in
 from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
 from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -46,7 +47,12 @@ _log = logging.getLogger(__name__)
 
 
 def site_outline(
-    frames: Mapping[str, Frame], inputs: Sequence[StudyInput], limits: Disclosure, *, is_partition: bool
+    frames: Mapping[str, Frame],
+    inputs: Sequence[StudyInput],
+    limits: Disclosure,
+    settings: FileFormat,
+    *,
+    is_partition: bool,
 ) -> SiteOutline:
     """Describe the inputs that the server asks for. One that the site's own copy of the study lacks stays blank."""
     frame = frames[MAIN]
@@ -62,7 +68,7 @@ def site_outline(
             is_of_all_rows = study_input.kind in (InputKind.SUBSET_COLUMN, InputKind.SUBSET_DURATION)
             if blinds and not is_of_all_rows and lacks_sample(sharing):
                 blinded.append(study_input)
-            outliner = _Outliner(sharing, limits)
+            outliner = _Outliner(sharing, limits, settings.valid_keys(name_key(study_input.name)))
             outlines[study_input] = outliner.outline(study_input, expression)
     return SiteOutline(
         rows=KeptRows(kept=0, offered=0) if is_in_project else KeptRows(kept=frame.eligible, offered=frame.offered),
@@ -77,8 +83,10 @@ def site_outline(
 class _Outliner:
     """Describes an input that some models share. Its arrays have an entry for each offered row."""
 
-    def __init__(self, frames: Sequence[Frame], limits: Disclosure) -> None:
+    def __init__(self, frames: Sequence[Frame], limits: Disclosure, valid_keys: frozenset[str]) -> None:
         frame = frames[0]
+        self._valid_keys = valid_keys
+        """The values of the input's column that are declared true."""
         self._frame = frame
         self._limits = limits
         self._min_common = max(limits.min_cell, MIN_CELL)
@@ -99,7 +107,9 @@ class _Outliner:
             return InputOutline()
         values = evaluate(node, columns)
         if values.kind == "Date":
-            return InputOutline(has_placeholder_date=self._may_flag(node, is_placeholder_date(values.data)))
+            return InputOutline(
+                has_placeholder_date=self._may_flag(node, is_placeholder_date(values.data, self._valid_keys))
+            )
         if study_input.kind is InputKind.SUBSET_COLUMN:
             return self._of_subset_column(node, values, study_input.named_values)
         if values.kind == "Category":  # such as ifelse() of two columns of words, which the survey compares
@@ -113,13 +123,15 @@ class _Outliner:
         if has_words:
             return InputOutline(**self._value_hashes(node, values, named_values))
         numbers = values.numbers(node)
-        is_missing_code = np.isin(numbers, missing_codes(numbers[np.isfinite(numbers)]))
+        is_missing_code = np.isin(numbers, missing_codes(numbers[np.isfinite(numbers)], self._valid_keys))
         fields: dict[str, object] = {"has_missing_code": self._may_flag(node, is_missing_code)}
         sample = self._sample(numbers)
         is_large = len(sample) >= 4 * self._min_common
         fields["is_constant"] = bool(is_large and sample[0] == sample[-1])  # the sample is sorted
         if len(np.unique(sample)) <= MOST_CODES:
-            fields["coding"] = _coding(sample, self._min_common)
+            coding = _coding(sample, self._min_common)
+            is_declared = self._valid_keys.issuperset(map(value_key, coding or ()))
+            fields["coding"] = None if is_declared else coding
             fields |= self._value_hashes(node, values, named_values)
         return self._of_numbers(numbers).model_copy(update=fields)
 
@@ -157,6 +169,7 @@ class _Outliner:
         unnamed = self._patients_by_code(unnamed_codes, len(category.levels))
         counts = zip((*named_values, *category.levels), (*named, *unnamed), strict=True)
         common = [key for key, patients in counts if patients >= self._min_common]
+        common = [key for key in common if key in named_values or key not in self._valid_keys]
         if not 0 < len(common) <= MOST_VALUES:
             return {}
         fewest = self._frame.consent.min_cell

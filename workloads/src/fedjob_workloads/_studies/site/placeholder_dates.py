@@ -4,6 +4,7 @@ One such date ruins an age or a time of follow-up, so a site flags them after th
 it is impossible, if it is some program's day zero and unusually frequent, or if it lies years apart from the others.
 """
 
+from collections.abc import Collection
 from datetime import date
 from typing import Final
 
@@ -30,8 +31,8 @@ _LATEST: Final = _day(2262, 1, 1)
 """Anonymised files move true dates far into the future, but not beyond the range of pandas."""
 
 
-def is_placeholder_date(days: Array) -> Array:
-    """Return a flag for each row, given its days since 1970 or NaN."""
+def is_placeholder_date(days: Array, valid_dates: Collection[str] = ()) -> Array:
+    """Return a flag for each row, given its days since 1970 or NaN, and the dates that are declared true."""
     days = np.floor(days)
     dates, rows = np.unique(days[np.isfinite(days)], return_counts=True)
     if not len(dates):
@@ -45,7 +46,8 @@ def is_placeholder_date(days: Array) -> Array:
     earliest = _count_isolated(-dates[::-1], rows[::-1])  # mirrored, so that the earliest come last
     is_placeholder[len(dates) - latest :] = True
     is_placeholder[:earliest] = True
-    return np.asarray(np.isin(days, dates[is_placeholder]))
+    suspects = [day for day in dates[is_placeholder] if str(np.datetime64(int(day), "D")) not in valid_dates]
+    return np.asarray(np.isin(days, suspects))
 
 
 def _count_isolated(dates: Array, rows: Array) -> int:

@@ -166,9 +166,15 @@ class StudyTable(SiteTable):
                     screen(table, selection, columns, patients)
                 own_consent = replace(consent, clearance=clearance)
                 frame = model_frame(
-                    selection, columns, groups, client=self._client.index, consent=own_consent, family=_family
+                    selection,
+                    columns,
+                    groups,
+                    patients=patients,
+                    client=self._client.index,
+                    consent=own_consent,
+                    family=_family,
                 )
-            frames[name] = replace(frame, is_partial=is_partial, offered_patients=patients)
+            frames[name] = replace(frame, is_partial=is_partial)
         return frames
 
     def _surveyed_columns(self, factors: Collection[str]) -> Iterator[Column]:
@@ -195,7 +201,9 @@ class StudyTable(SiteTable):
 
     @override
     def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
-        outline = site_outline(self.frames, inputs, limits, is_partition=self.config.partition is not None)
+        outline = site_outline(
+            self.frames, inputs, limits, self.settings, is_partition=self.config.partition is not None
+        )
         self.gate.admit_figures(self.frame, figures_of(outline))
         return outline
 
@@ -244,6 +252,7 @@ class StudyTable(SiteTable):
             categorical=categorical,
             numeric=numeric - categorical,
             dates=read,
+            refuses_lookalikes=True,
             groups=_union(named.grouping for named in self._named.values()),
         )
 

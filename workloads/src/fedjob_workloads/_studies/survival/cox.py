@@ -68,7 +68,7 @@ class CoxModel(Model):
     @override
     def warnings(self, estimates: Estimates) -> Iterator[str]:
         has_intervals = self.view.formula.start is not None  # Surv(start, stop, event)
-        if self.view.parameters.robust and has_intervals and not self.view.formula.cluster:
+        if self.view.parameters.robust and has_intervals and not self.view.is_clustered:
             yield "the robust errors take each row for a patient; if a patient has several, add cluster(id)"
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:

@@ -59,7 +59,7 @@ class FollowUp(Task):
         times = exact_times(frame, view.outcome.values(frame))
         # Only Surv(start, stop, event) can give a patient several intervals.
         has_start = view.formula.start is not None
-        has_ids = bool(cluster and cluster.columns)  # cluster(id), as opposed to cluster(.site)
+        has_ids = bool(cluster.columns) if cluster else frame.clusters is not None  # not cluster(.site)
         # A row whose start and stop round to the same time has no length, and drops out with its event.
         loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
         withholds_curves = withheld.CURVES in frame.consent.withheld

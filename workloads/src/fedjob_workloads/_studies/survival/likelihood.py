@@ -21,6 +21,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
@@ -28,7 +29,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.regression.fit import Derivatives, Likelihood
+from fedjob_workloads._studies.regression.fit import Likelihood
 from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDICTOR, EventTerms, RowTerms

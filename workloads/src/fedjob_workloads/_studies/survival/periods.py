@@ -16,13 +16,14 @@ from typing_extensions import override
 
 from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.regression.fit import Derivatives, Likelihood
+from fedjob_workloads._studies.regression.fit import Likelihood
 from fedjob_workloads._studies.rounds.task import Memory, prefixed, within
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import period_objections

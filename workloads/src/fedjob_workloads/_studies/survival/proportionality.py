@@ -16,10 +16,10 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._formula.terms import label
+from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol._schemas.study_result import HypothesisTest
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.regression.fit import Derivatives
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.likelihood import CoxLikelihood

@@ -1,8 +1,6 @@
-"""Warn of two mistakes in a formula with ``Surv()`` that no fit would show.
+"""Warn of a competing event, which prevents the studied one, yet counts as censored.
 
-A competing event prevents the studied one, yet counts as censored: ``status == "relapse"`` does that to ``dead``. And a
-term that reads the time or the event lets the outcome predict itself. The aggregator calls `survival_warnings` for the
-results, with the view.
+``status == "relapse"`` does that to ``dead``. The aggregator calls `survival_warnings` for the results, with the view.
 """
 
 import re
@@ -12,13 +10,13 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import operands, source_column, unwrapped
-from fedjob_protocol._formula.terms import Formula, distinct
+from fedjob_protocol._formula.functions import source_column, unwrapped
+from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS, competing_events
+from fedjob_workloads._studies.survival.advice import competing_events
 from fedjob_workloads._studies.survival.causes import competing_outcome
 
 _CENSORING: Final = re.compile(
@@ -30,7 +28,7 @@ _DEATH: Final = re.compile(r"dead|death|died|deceased")
 
 
 def survival_warnings(view: View) -> Iterator[str]:
-    """Yield the warnings about competing events, and about the outcome among the terms."""
+    """Yield the warnings about competing events."""
     formula = view.formula
     if formula.time is None:
         return
@@ -38,7 +36,6 @@ def survival_warnings(view: View) -> Iterator[str]:
         yield from _further_causes(view)
     elif _may_compete(_censored_levels(view)) or _selects_one_cause(formula.outcome, formula.time):
         yield competing_events(formula.outcome.text)
-    yield from _outcome_among_terms(formula, formula.time)
 
 
 def _further_causes(view: View) -> Iterator[str]:
@@ -82,22 +79,3 @@ def _selects_one_cause(event: Node, time: Node) -> bool:
         return False
     tested_columns = {part.columns for part in event.arguments if part.columns.isdisjoint(time.columns)}
     return len(tested_columns) > 1
-
-
-def _outcome_among_terms(formula: Formula, time: Node) -> Iterator[str]:
-    # The time of entry is known from the beginning, so a term may use it.
-    known_later = (time.columns | formula.outcome.columns) - _origin_columns(time)
-    if formula.start:
-        known_later -= formula.start.columns
-    in_terms = [variable for term in formula.terms for variable in term]
-    right_side = distinct([*in_terms, *formula.offsets, *formula.strata])
-    if names := [variable.text for variable in right_side if variable.columns & known_later]:
-        problem = f"the time or event of Surv() is on both sides of the formula, in {shortened(names, 4)}"
-        remedy = f"remove it after the ~; for an effect that changes with time, {SEPARATE_PERIODS}"
-        yield f"{problem}, so the outcome predicts itself and the estimates are not valid; {remedy}"
-
-
-def _origin_columns(time: Node) -> set[str]:
-    """Return the columns from which a time is counted, such as the second in ``exit - entry``."""
-    differences = (node for node in time.walk() if node.is_call("-", "difftime"))
-    return {key for node in differences for origin in operands(node)[1:] for key in origin.columns}

@@ -17,7 +17,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from fedjob_client._datasets.reading.codes import has_lookalike_codes, quoted_codes
+from fedjob_client._datasets.reading.codes import has_verbatim_codes, quoted_codes
 from fedjob_client._datasets.reading.dates import read_days
 from fedjob_client._datasets.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_client._datasets.reading.keys import (
@@ -31,7 +31,7 @@ from fedjob_client._datasets.reading.keys import (
 )
 from fedjob_client._datasets.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_client._datasets.reading.numerals import Numerals, are_numerals
-from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client._datasets.reading.options import ColumnRule, FileFormat
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
@@ -75,7 +75,7 @@ class Columns:
         if kind is None and facts.kind:
             return replace(column, kind=facts.kind)
         self._notes.extend(f"column {name!r} {note} (data.parameters.recode)" for note in facts.notes)
-        if kind is not Kind.NUMBER and has_lookalike_codes(self._grid, place):
+        if kind is not Kind.NUMBER and has_verbatim_codes(self._grid, place):
             return self._read_codes(place, kind)
         has_words = kind is Kind.CATEGORY or (kind is None and facts.is_labelled)
         values = None if has_words else self._numerals.read(place)
@@ -150,10 +150,10 @@ class Columns:
 
     def _read_codes(self, place: int, kind: Kind | None) -> Column:
         """Read texts such as 250.1 and 250.10 as different words."""
-        problem = "has different texts for one number, so it is read as codes in quotes"
+        problem = "is read as codes in quotes, so that 1.1 and 1.10 differ"
         self._notes.append(f"column {self._grid.name(place)!r} {problem} (data.parameters.numeric)")
         cells = quoted_codes(self._grid.columns[place], kept=self._declared_gaps or ())
-        grid = self._grid.changed(place, cells, is_declared_text=False, is_labelled=True)  # never numbers
+        grid = self._grid.changed(place, cells, rule=ColumnRule(), is_declared_text=False, is_labelled=True)
         return Columns(grid, self._settings, self._notes, self._remedy).read(place, kind)
 
     def _check_formulas(self, place: int) -> None:

@@ -29,7 +29,7 @@ _NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
 _PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
 _MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
 _PATIENT_INDEX: Final = re.compile(rf"{_PERSON} ?(index|idx|u?uid|guid|ref|hash)|(.* )?mrn({_NUMBERED})?")
-"""Further names of the patient's column. They decide no kind, since jobs of earlier releases use them as inputs."""
+"""Further names of the patient's column. They decide no kind, since an index may also be a score."""
 _OCCASION: Final = re.compile(
     r"((first|last) )?(visit|admission|admitted|discharged?|enroll?(ed|ment)|randomi[sz](ed|ation)|start|end|entry|exit"
     r"|onset|diagnos(is|ed)|surgery|death|died|contact|seen|follow ?up|aufnahme|entlassung)( ?(\d+|on|at|dt|day))?"

@@ -15,7 +15,7 @@ from typing import Annotated, Literal, TypeAlias
 
 from pydantic import BeforeValidator, Field, field_validator
 
-from fedjob_client._datasets.reading.keys import name_key
+from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_protocol.wire import Message
 
@@ -35,6 +35,8 @@ class ColumnRule(Message):
     """The column's name in the file, if it has another one."""
     missing: Cells = ()
     """Further cells that mean a missing value in this column."""
+    verbatim: bool = False
+    """The cells are codes, so that ``250.1`` and ``250.10`` differ. Their levels get single quotes."""
     values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
     """The new value for each old one; others stay. ``""`` is an empty cell. Write ``"y"`` and ``"n"`` in quotes."""
     codes: bool = False
@@ -51,6 +53,8 @@ class ColumnRule(Message):
     """The order of day, month and year, or the program whose serial numbers the dates are."""
     last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
     """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
+    valid: Cells = ()
+    """True values that the data check would take for mistakes, such as a cost of 999. Write dates as 1970-01-01."""
 
     @field_validator("factor")
     @classmethod
@@ -84,6 +88,14 @@ class FileFormat(Message):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
+
+    def rule_of(self, key: str) -> ColumnRule:
+        """Return the rule for the column with a key."""
+        return next((rule for name, rule in self.recode.items() if name_key(name) == key), ColumnRule())
+
+    def valid_keys(self, key: str) -> frozenset[str]:
+        """Return the keys of the values that are declared true in a column."""
+        return frozenset(map(value_key, self.rule_of(key).valid))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,6 +138,8 @@ class Wanted:
     """The column of the patient. It is read as `Table.patients`, even if it is ignored or not offered."""
     split: str | None = None
     """The column with train or test. It is read only as `Table.split`, even if it is ignored or not offered."""
+    refuses_lookalikes: bool = False
+    """True if a category must not have a stray spelling of a level, or two spellings of a number."""
     last_epoch: int | None = None
     """For a project's cohort: if set, the rows that later refreshes have added do not exist."""
 

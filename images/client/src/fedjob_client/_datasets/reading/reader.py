@@ -74,6 +74,7 @@ def naming(source: str) -> Iterator[None]:
 def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted, notes: list[str]) -> Table:
     """Return the columns of some cells; raise `DataError` without the name of their source."""
     from fedjob_client._datasets.reading import roles  # noqa: PLC0415
+    from fedjob_client._datasets.reading.codes import refuse_lookalikes  # noqa: PLC0415
     from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415
     from fedjob_client._datasets.reading.identifying import refuse_identifying, with_names_as_identifiers  # noqa: PLC0415
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
@@ -105,6 +106,8 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     for key, place in places.items():
         if key in wanted.dates and columns[key].kind is Kind.DATE:
             columns[key] = replace(columns[key], days=cells.days(place))
+        if wanted.refuses_lookalikes and columns[key].kind is Kind.CATEGORY:
+            refuse_lookalikes(grid, place, columns[key])
     _note_value_labels(grid, places, columns, notes)
 
     split = None

@@ -19,7 +19,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from fedjob_client._datasets.reading.codes import has_lookalike_codes
+from fedjob_client._datasets.reading.codes import has_verbatim_codes, two_spellings_error
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_client._datasets.reading.keys import GAPS, folded, key_among, name_key, value_key
@@ -69,7 +69,7 @@ def _with_stated_numbers(grid: Grid, rules: Mapping[int, tuple[str, ColumnRule]]
         is_stated = key in wanted.numeric or (terms is not None and terms.kind is Kind.NUMBER)
         if is_stated and key not in wanted.categorical:
             note = "has different texts for one number, such as 1.1 and 1.10; if they are codes, make it a category"
-            notes = (note,) if has_lookalike_codes(grid, place) else ()
+            notes = (note,) if has_verbatim_codes(grid, place) else ()
             grid = grid.changed(place, is_declared_text=False, notes=notes)
     return grid
 
@@ -173,12 +173,13 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
     distinct_cells, codes = distinct(cells)
     texts = distinct_cells.to_pylist()
     keys = [_key(text, settings) for text in texts]
-    if has_lookalike_codes(grid, place):  # a rule for 250.1 must not hit 250.10
+    if has_verbatim_codes(grid, place):  # a rule for 250.1 must not hit 250.10
         exact = {**rule.values, **dict.fromkeys(map(str, rule.missing), "")}
         by_spelling = {folded(old): value for old, value in exact.items()}
         replacements = [by_spelling.get(folded(text)) for text in texts]
     else:
         replacements = _replacements(texts, keys, rule, labels, settings)
+        _refuse_half_named(grid, place)
     unreplaced = {key for key, value in zip(keys, replacements, strict=True) if key and value is None}
     all_have_labels = bool(unreplaced) and unreplaced <= labels.keys()
     is_labelled = uses_labels and len(labels) > 1 and all_have_labels
@@ -194,6 +195,20 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
             "has labels for only some values, so its codes are used; list any codes for a missing value under missing",
         )
     return grid.changed(place, cells_of(values, settings).take(codes), is_labelled=is_labelled, notes=notes)
+
+
+def _refuse_half_named(grid: Grid, place: int) -> None:
+    """Refuse a rule that names only one of 250.1 and 250.10, since it would give both that name."""
+    cells = grid.columns[place]
+    values = grid.facts_of(place).rule.values
+    named = [old for old, new in values.items() if "." in value_key(old) and not is_number(value_key(new))]
+    if not named or not is_text(cells):
+        return
+    texts, _ = distinct(cells)
+    for old in named:
+        for text in map(str.strip, texts.to_pylist()):
+            if text not in values and is_number(text) and value_key(text) == value_key(old):
+                raise two_spellings_error(grid, place, (old, text))
 
 
 def _replacements(
@@ -218,7 +233,7 @@ def _replacements(
     for key, text in zip(keys, texts, strict=True):
         value = by_code.get(key, by_label.get(key))
         word = labels.get(key, text).strip()
-        if value not in (None, "") and not is_number(value_key(word)):
+        if value not in (None, "") and (not labels or not is_number(value_key(word))):
             value = rule.values.get(word, value)  # the rules for AA, Aa and aa have one key, so the exact one wins
         replacements.append(value)
     return replacements

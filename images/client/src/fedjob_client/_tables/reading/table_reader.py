@@ -124,6 +124,7 @@ class TableReader:
             ignored=column_keys(settings.ignore),
             categorical=categorical,
             numeric=numeric,
+            refuses_lookalikes=self.kinds.refuses_lookalikes,
         )
         if self.offer:
             wanted = self.offer.limited(wanted)

@@ -70,7 +70,6 @@ _ADDED_TABLES: Final = (
         project TEXT, use TEXT
     )""",
 )
-"""Earlier releases ignore these, so the format stays."""
 _JOBS: Final = """
     SELECT name, at, data, jobs.digest, columns, tokens, kinds, members, NULL
     FROM jobs JOIN files ON file = files.digest

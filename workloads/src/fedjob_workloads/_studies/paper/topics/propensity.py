@@ -126,8 +126,7 @@ def _methods(words: Wording, stored: Propensity) -> Iterator[str]:
 
 
 def _rewording(words: Wording, report: Paper) -> dict[Subject, str]:
-    cluster = words.formula.cluster
-    robust = f"robust to clustering by {words.name_of(cluster)}" if cluster else "robust"
+    robust = f"robust to clustering by {words.cluster}" if words.cluster else "robust"
     if not words.is_survival:
         return {
             "fit": f"{words.model} was fitted with propensity weights.",

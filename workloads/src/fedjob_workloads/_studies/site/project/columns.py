@@ -229,7 +229,8 @@ def pairs_of_terms(study: CodedStudy) -> Iterator[Figure]:
     inputs = distinct([*(node for term in study.terms for node in term), *formula.offsets])
     has_only_two_factors = len(inputs) <= 2 and all(map(study.variables.is_factor, inputs))
     has_known_weights = study.is_linear or (has_only_two_factors and not formula.has_site_intercepts)
-    is_robust = study.selection.parameters.robust or formula.cluster is not None
+    settings = study.selection.parameters
+    is_robust = settings.robust or settings.family.has_poisson_variance or formula.cluster is not None
     if has_known_weights and not is_robust:
         return
     cells = {term: cells_of_term(term, study.variables) for term in study.terms}
