@@ -19,34 +19,34 @@ Schema: TypeAlias = Mapping[str, Any]
 _GROUPS: Final = "spec.clientGroups"
 _GROUP: Final = "spec.clientGroups[0]"
 
-_IS_PENDING: Final = (
-    "!has(self.status) || "
-    "(self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))"
-)
-"""True until the job is accepted, has taken a volume, or has ended."""
+_IS_PENDING: Final = "!has(self.status) || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))"
+"""True until the job is accepted, or has taken a volume."""
 _IS_SUSPENDED: Final = "oldSelf.spec.suspend || self.?status.?phase.orValue('') == 'Suspended'"
 """A resumed job stays in that phase for as long as the cluster refuses its pods."""
 _IS_BEFORE_ROUND_1: Final = (
-    "(!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) < 1 && "
+    "(self.?status.?rounds.?committed.orValue(0) < 1 && "
     "(self.?status.?currentRound.?number.orValue(0) < 1 || "
     "self.status.currentRound.?state.orValue('Provisioning') == 'Provisioning'))"
 )
-"""The twin of `has_opened_round_1`, for a job that has not ended."""
-_MAY_CHANGE_PODS: Final = f"{_IS_SUSPENDED} || {_IS_BEFORE_ROUND_1}"
+"""The twin of `has_opened_round_1`."""
+_MAY_CHANGE_PODS: Final = f"{_IS_SUSPENDED} || self.?status.?completionTime.hasValue() || {_IS_BEFORE_ROUND_1}"
 _MAY_CORRECT_CODE: Final = (
     "(self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue() && "
-    "!has(self.status.startTime) && !has(self.status.volume) && !has(self.status.completionTime))"
+    "((!has(self.status.startTime) && !has(self.status.volume)) || "
+    "(has(self.status.code) && !self.status.code.?isPrepared.orValue(false)))) || "
+    "(has(self.spec.code) && has(oldSelf.spec.code) && self.status.?phase.orValue('') == 'Failed')"
 )
-"""The twin of `may_correct_code`, for code from Git."""
+"""The twin of `may_correct_code`, for code from Git, and of `spec_if_reopened`."""
 _IS_STATUS_WRITE: Final = "!has(oldSelf.status) || self.status != oldSelf.status"
 """No request changes both status and spec."""
-_IS_COMPLETE: Final = (
-    "has(self.status) && has(self.status.conditions) && "
-    "self.status.conditions.exists(c, c.type == 'Complete' && c.status == 'True')"
+_HAS_NO_FURTHER_ROUND: Final = (
+    "self.?status.?privacy.?isExhausted.orValue(false) || "
+    "self.?status.?reason.orValue('') in ['Converged', 'SealBroken']"
 )
+"""The cases of `obstacle` that no other edit can remove, and in which users may expect more rounds to help."""
 
-_FIXED: Final = "cannot be changed once the job is accepted or has ended; create a new job"
-_FIXED_WITH_PODS: Final = "cannot be changed unless the job is suspended, or has not opened round 1"
+_FIXED: Final = "cannot be changed once the job is accepted; create a new job"
+_FIXED_WITH_PODS: Final = "cannot be changed unless the job is suspended, is finished, or has not opened round 1"
 
 # A status write must never be refused because of the spec, so unchanged values always pass.
 _ROUNDS: Final = (
@@ -57,8 +57,8 @@ _ROUNDS: Final = (
         field=".spec.rounds",
     ),
     Validation(
-        rule=f"self.spec.rounds <= oldSelf.spec.rounds || !({_IS_COMPLETE})",
-        message="cannot be raised: the job is complete",
+        rule=f"self.spec.rounds <= oldSelf.spec.rounds || !({_HAS_NO_FURTHER_ROUND})",
+        message="cannot be raised: the job has converged, has spent its privacy budget, or has a broken seal",
         field=".spec.rounds",
         reason=FORBIDDEN,
     ),
@@ -100,7 +100,7 @@ def _field_rule(path: str) -> Validation:
         message = "cannot be changed"
     elif path == "spec.code":
         rule = f"{rule} || {_IS_PENDING} || {_MAY_CORRECT_CODE}"
-        message = f"{_FIXED} (code from Git can be corrected until the job has started)"
+        message = f"{_FIXED} (the code of a failed job can be corrected, and code from Git until the job has started)"
     elif WHILE_SUSPENDED.fullmatch(path):
         rule = f"{rule} || {_IS_PENDING} || {_MAY_CHANGE_PODS}"
         message = _FIXED_WITH_PODS

@@ -58,9 +58,14 @@ WARNINGS: Final = {
         ),
         "TextsTruncated": "A pretrained model has truncated some texts at `maxLength`.",
         "NothingLearned": "A pretrained model ends hardly better than guessing.",
+        "ScheduleChanged": (
+            "`rounds` was changed under the schedule `Cosine`. The remaining rounds follow the new length, so the "
+            "model differs from that of a job which had this length from the start."
+        ),
         "BudgetRestarted": (
             "The budget of differential privacy does not cover the model in `model.initFrom`. If that model was "
-            "trained on the same data, add its epsilon and delta to this job's."
+            "trained on the same data, add its epsilon and delta to this job's. To train on within one budget, raise "
+            "`rounds` of the first job instead."
         ),
         "TensorsMissing": (
             "Training changes tensors that the job's model lacks, because version 0.1 created that model. To share "
@@ -125,7 +130,8 @@ WARNINGS: Final = {
             "that is needed. See [Sizing](../operate/sizing.md)."
         ),
         "EditIgnored": (
-            "An edit of an immutable field has passed the API server, and has no effect. Undo it, or start a new job."
+            "An edit has passed the API server, and has no effect: its field is immutable, or the job has ended and "
+            "cannot go on. Undo it, or start a new job."
         ),
     },
 }

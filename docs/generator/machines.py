@@ -34,14 +34,12 @@ def state_machine() -> str:
         f"The model survives any crash in the states {_listing(rounds.DURABLE)}.",
         "## A job",
         "The phase summarises the job's conditions in one word, and a [reason](reasons.md) says why the job is in "
-        f"that phase. A job never leaves the phases {_listing(conditions.TERMINAL)}.",
+        f"that phase. A job leaves the phases {_listing(conditions.TERMINAL)} only if you "
+        "[ask it to go on](../operate/jobs.md#continuing-a-finished-job).",
         fence("mermaid", _phase_diagram()),
         table(
             ("phase", "meaning", "may be followed by"),
-            [
-                (code(phase), phases[phase.name], _listing(conditions.TRANSITIONS[phase]) or "nothing")
-                for phase in Phase
-            ],
+            [(code(phase), phases[phase.name], _listing(conditions.TRANSITIONS[phase])) for phase in Phase],
         ),
     )
 

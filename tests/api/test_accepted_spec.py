@@ -72,11 +72,13 @@ def test_a_mistyped_model_and_template_are_corrected(cluster, home, apply):
     assert "EditIgnored" not in warnings(cluster.until_phase(home, "j", "Complete"))
 
 
-def test_a_job_that_is_not_corrected_ends(cluster, home, apply):
+def test_a_job_that_is_not_corrected_ends_and_starts_once_it_is(cluster, home, apply):
     apply(a_job("j", model={"name": "linar"}, startupDeadlineSeconds=1))
     status = cluster.until_phase(home, "j", "Failed")
     assert status["reason"] == "InvalidSpec"
     assert status["completionTime"]
+    apply(a_job("j", clients=1))
+    assert not warnings(cluster.until_phase(home, "j", "Complete"))
 
 
 def test_a_job_that_is_corrected_to_another_federation_gets_its_sites(cluster, home, apply):

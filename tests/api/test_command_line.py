@@ -94,10 +94,9 @@ def test_a_clients_error_is_readable_after_its_job_has_failed(cluster, home, cal
     assert "[client 1, round 1, attempt 1, " in printed
     assert 'raise ValueError("the sensor of this client is broken")' in printed
 
-    (command,) = re.findall(r"`fedjob (.*?)` continues from round 0 in a new job", status["message"])
-    continued = call(*shlex.split(command), "--set", "spec.model.parameters.fail=-1")
-    assert "federatedjob.fedjob.dev/j-2 created" in continued.stdout, continued.stderr
-    assert cluster.until_phase(home, "j-2", "Complete")["rounds"] == {"committed": 3, "total": 3}
+    (command,) = re.findall(r"`fedjob (.*?)` continues after round 0", status["message"])
+    refused = call(*shlex.split(command), "--set", "spec.model.parameters.fail=-1")
+    assert "spec.model.parameters.fail: cannot be changed" in refused.stderr
 
 
 def test_a_finished_job_restarts_its_released_aggregator_for_authorized_users(cluster, home, call, tmp_path):

@@ -149,13 +149,13 @@ def test_a_status_is_never_refused_because_of_the_spec(api_server):
     job.write_status(term=1).ok()
 
 
-def test_a_complete_job_gets_no_more_rounds(api_server):
+@pytest.mark.parametrize("end", [{"reason": "Converged"}, {"reason": "SealBroken"}, {"privacy": {"isExhausted": True}}])
+def test_a_finished_job_gets_more_rounds_unless_its_end_is_final(api_server, end):
     job = Job(api_server, rounds=5)
-    condition = {"type": "Complete", "reason": "Done", "lastTransitionTime": "2026-01-01T00:00:00Z"}
-    job.write_status(conditions=[{**condition, "status": "False"}]).ok()
+    job.write_status(phase="Complete", reason="RoundsCompleted", completionTime="2026-01-01T00:00:00Z").ok()
     job.replace(rounds=6).ok()
-    job.write_status(conditions=[{**condition, "status": "True"}]).ok()
-    assert fields(job.replace(rounds=6)) == {"spec.rounds"}
+    job.write_status(**end).ok()
+    assert fields(job.replace(rounds=7)) == {"spec.rounds"}
     job.replace(rounds=4).ok()
 
 
@@ -183,10 +183,10 @@ def test_a_job_can_be_corrected_until_it_is_accepted(api_server, change):
     job.replace(**change.new).ok()
 
 
-def test_a_job_that_has_failed_before_its_acceptance_cannot_be_corrected(api_server):
+def test_a_job_that_has_failed_before_its_acceptance_can_be_corrected(api_server):
     job = Job(api_server, is_accepted=False)
     job.write_status(phase="Failed", completionTime="2026-01-01T00:00:00Z").ok()
-    assert "create a new job" in job.patch({"seed": 5}).message
+    job.patch({"seed": 5}).ok()
 
 
 def test_a_pending_job_keeps_its_controller(api_server):

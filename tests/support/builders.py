@@ -337,7 +337,10 @@ class SeenBuilder:
     ) -> Self:
         """Add a ready aggregator whose state was read."""
         known = digest or chain_digest(committed)
-        checkpoint = CheckpointInfo(round=committed, digest=known, parent=None, bytes=1000) if committed >= 0 else None
+        parent = fields.pop("parent", None)
+        checkpoint = (
+            CheckpointInfo(round=committed, digest=known, parent=parent, bytes=1000) if committed >= 0 else None
+        )
         values: dict[str, Any] = {"job_uid": None if committed < 0 else UID, **fields}
         state = AggregatorState(version="0", term=term, boot_id=boot, committed=checkpoint, **values)
         return self.pod(pod(PodRole.AGGREGATOR))._answered(state)

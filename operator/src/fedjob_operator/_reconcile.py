@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from fedjob_operator._api.resolve import sites_of
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, has_ended
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._build.job_scope import analysis_of, pins_of
@@ -223,6 +223,11 @@ class Reconciler:
                     self.on_pass(loop.time() - started)
                 self._last_write = loop.time()
                 self.on_change(self._job, job.status)
+                if has_ended(job.status) and not has_ended(decision.status):
+                    # Further edits apply to a job that goes on, and the answers about its end do not.
+                    self._must_read = True
+                    await self._performer.close()
+                    self._begin()
                 continue
             self.on_pass(loop.time() - started)
             if is_finished(decision.status) and not decision.actions and not self.platform.looks_after_finished:

@@ -3,7 +3,6 @@
 import json
 import platform
 import re
-import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -169,10 +168,7 @@ def test_a_trainer_that_raises_fails_the_job_and_is_named_with_its_message_and_i
     assert str(tmp_path / "run" / "logs") in done.stdout
     assert Folder(tmp_path / "run").committed() == 1
 
-    (command,) = re.findall("continue from round 1 in a new run: fedjob (.*)", done.stdout)
-    continued = fedjob(*shlex.split(command), "--set", "spec.training.parameters=null", cwd=elsewhere)
-    assert continued.returncode == 0, continued.stdout + continued.stderr
-    assert Folder(elsewhere / "runs" / "own").rounds()[-1].examples == 10 + 11
+    assert f"continue after round 1 with: fedjob resume {tmp_path / 'run'}" in done.stdout
 
 
 def test_the_manifest_that_init_writes_is_valid_and_runs(tmp_path):

@@ -42,7 +42,7 @@ from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import prediction
 from fedjob._results.report import read_report
 from fedjob._results.report_prediction import job_predictions
-from fedjob._results.source import Source, passive, source_of
+from fedjob._results.source import Source, passive
 from fedjob._results.tracking import trackers_of
 from fedjob._results.verification import Verification, verification
 from fedjob._results.weights import counts_examples
@@ -320,12 +320,12 @@ class Run:
                 self._source.stop()
 
     def resume(self, *overrides: str, wait: bool | None = None, **options: Unpack[RunArguments]) -> Self:
-        """Continue a stopped job. On this machine, that executes the run's trainer.
+        """Continue a stopped or failed job. On this machine, that executes the run's trainer.
 
-        A failed job on a cluster continues from its last model in a new job. This object then refers to the new job.
+        To train a complete job further, raise its rounds: `run.resume("spec.rounds=40")`.
 
         Args:
-            *overrides: Changes as for `--set`. On a cluster, they are allowed only for a failed job.
+            *overrides: Changes as for `--set`.
             wait: Wait until the job is complete. Default: true on this machine, false on a cluster.
             **options: On this machine: see `RunArguments`.
         """
@@ -333,9 +333,9 @@ class Run:
         if isinstance(source, ClusterJob):
             if options:
                 raise UsageError(f"{', '.join(options)} can only be used for runs on this machine")
-            from fedjob._cluster.submission import resume_job  # noqa: PLC0415 - only for a cluster
+            from fedjob._cluster.edits import resume_job  # noqa: PLC0415 - only for a cluster
 
-            self._source = source_of(resume_job(source, overrides)["metadata"]["name"], source.cluster)
+            resume_job(source, overrides)
             return self.wait() if wait else self
         if overrides or not source.is_running():
             if self._started:

@@ -25,7 +25,7 @@ from fedjob._results.source import Source, passive
 from fedjob._results.weights import counts_examples
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._core.lifecycle.reopening import is_over
 from fedjob_protocol.aggregator_api import RoundRecord
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ def _watched_versions(source: Source, deadline: float) -> Iterator[FederatedJob]
 
 
 def _has_stopped(job: FederatedJob) -> bool:
-    return job.status.phase in TERMINAL or (job.spec.suspend and job.status.phase is Phase.SUSPENDED)
+    return is_over(job) or (job.spec.suspend and job.status.phase is Phase.SUSPENDED)
 
 
 class History:

@@ -9,8 +9,9 @@ from fedjob._cli.output import answer, say, wants_json
 from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster, parsed
 from fedjob._cluster.doctor import check_cluster, verdict
+from fedjob._cluster.edits import resume_job
 from fedjob._cluster.job import ClusterJob
-from fedjob._cluster.submission import SubmitOptions, resume_job
+from fedjob._cluster.submission import SubmitOptions
 from fedjob._federation.submission import submit_job
 from fedjob._local.code import Code
 from fedjob._manifest.checks import home_of
@@ -31,15 +32,14 @@ def submit(
     is_dry = options is not None and options.dry_run
     with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
         created = submit_job(cluster, job, Code(home_of(file)), options or SubmitOptions())
-    _print_change(cluster, created, "created (dry run)" if is_dry else "created", is_dry=is_dry)
+    verb = "patched" if "status" in created else "created"
+    _print_change(cluster, created, f"{verb} (dry run)" if is_dry else verb, is_dry=is_dry)
     return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0
 
 
 def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
-    """Resume a suspended job, or continue a failed one in a new job."""
-    job = resume_job(ClusterJob(cluster, name), overrides)
-    is_same_job = job["metadata"]["name"] == name
-    _print_change(cluster, job, "patched" if is_same_job else "created")
+    """Resume a suspended job, or let a finished one go on."""
+    _print_change(cluster, resume_job(ClusterJob(cluster, name), overrides), "patched")
 
 
 def set_suspended(cluster: Cluster, name: str, *, is_suspended: bool) -> None:

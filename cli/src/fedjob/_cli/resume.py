@@ -12,6 +12,7 @@ from fedjob._observer import observer
 from fedjob_operator._api.resolve import has_flower_app
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.lifecycle.reopening import obstacle
 from fedjob_protocol._runtime.forkserver import ForkServer
 
 
@@ -19,16 +20,13 @@ def resume_run(folder: RunFolder, overrides: tuple[str, ...], forks: ForkServer)
     """Continue a run, and return the exit code of ``fedjob run``.
 
     Raises:
-        FedjobError: If it is running or has failed, or its options are not known.
+        FedjobError: If it is running or cannot go on, or its options are not known.
     """
     job = folder.load()
     if folder.is_running():
         raise UsageError(f"{folder.path} is running; follow it with: fedjob watch {folder.target}")
-    if job.status.phase is Phase.FAILED:
-        advice = f"see why with: fedjob describe {folder.target}"
-        if "spec.model.initFrom" in (command := folder.continuation()):
-            advice = f"continue from its last model in a new run: {command}"
-        raise UsageError(f"{folder.path} has failed, and cannot be resumed; {advice}")
+    if job.status.phase is Phase.FAILED and not overrides and (cause := obstacle(job.status, job.spec)):
+        raise UsageError(f"{folder.path} cannot go on: {cause}; see fedjob describe {folder.target}")
     if _is_done(job) and not overrides:
         answer(job, f"{folder.path} is complete; see its results with: fedjob report {folder.target}")
         return 0

@@ -34,8 +34,6 @@ from fedjob._manifest.checks import home_of, runnable
 from fedjob._manifest.flower import app_document
 from fedjob._manifest.reading import check_document, load_manifest
 from fedjob._observer import observed_by
-from fedjob_operator._adapters.run_folder import leader_folder
-from fedjob_operator._api.resolve import can_resume, scripts_of
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._reconcile import OnChange
@@ -169,7 +167,6 @@ class _RunTerminal(Terminal):
         # A Flower app's ServerApp may train several times. Each time is a job, its stage, numbered from 1.
         stage = stage_of(folder.load()) if self._options.file.is_dir() else 0
         has_server_app = stage != 0
-        is_first_job = stage <= 1
         if self._record:
             self._record.save(folder)
         else:
@@ -186,11 +183,8 @@ class _RunTerminal(Terminal):
         job = folder.load()
         for line in summary(job, folder, seconds=time.monotonic() - started):
             say(line)
-        if is_first_job and (continuation := _continuation(job, folder, self._options)):
-            folder.continuation_file.write_text(continuation, encoding="utf-8")
-            say(f"continue from round {job.status.rounds.committed} in a new run: {continuation}")
-            if scripts_of(job.spec):
-                say("only the weights carry over: the script's epochs, optimizer and schedule start again")
+        if job.status.rounds.committed > 0 and (continuation := folder.continuation()):
+            say(f"continue after round {job.status.rounds.committed} with: {continuation}")
         answer(job)
 
 
@@ -223,23 +217,6 @@ def _load(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...], *
     else:
         job = load_manifest(file, overrides)
     return job
-
-
-def _continuation(job: FederatedJob, folder: RunFolder, options: RunOptions) -> str | None:
-    """Return the command that trains the remaining rounds of a failed job in a new run, if there is a trained model."""
-    status = job.status
-    if status.phase is not Phase.FAILED or status.rounds.committed <= 0:
-        return None
-    if status.model is None or not status.model.path:
-        return None
-    if not can_resume(job.spec):  # its message says what to change
-        return None
-    model = (folder.path / leader_folder(job) / status.model.path).resolve()
-    kept = tuple(item for item in options.overrides if not item.startswith(("spec.model.initFrom", "spec.rounds=")))
-    changes = [] if job.spec.model.init_from is None else ["spec.model.initFrom=null"]
-    changes.append(f"spec.model.initFrom.file={model}")
-    changes.append(f"spec.rounds={max(job.spec.rounds - status.rounds.committed, 1)}")
-    return _command(replace(options, overrides=(*kept, *changes)))
 
 
 def _command(options: RunOptions, *arguments: str) -> str:

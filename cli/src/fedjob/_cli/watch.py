@@ -14,7 +14,7 @@ from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._core.lifecycle.reopening import is_over
 from fedjob_operator._report.privacy import privacy_line
 
 
@@ -32,7 +32,7 @@ def watch(target: str, cluster: Cluster | None) -> int:
             display.update(job, before)
             answer(job)  # prints only with `-o json`
             before = job.status
-            if job.status.phase in TERMINAL:
+            if is_over(job):
                 break
         else:
             message = f"is not finished, but nothing runs it; see fedjob describe {target}"

@@ -1,16 +1,12 @@
-"""Create a job on a cluster, for ``fedjob submit``, or the successor of a failed one, for ``fedjob resume``.
+"""Create a job on a cluster, for ``fedjob submit``, or let one that has ended go on with the new manifest.
 
 The user's code goes along as an archive in a ConfigMap. Before anything is stored or replaced, a dry run shows whether
 the API server accepts the job, and keeps its settings of privacy and federation. The traits of a user's algorithm are
 written into the job here, since the operator never imports a user's code.
 """
 
-import math
-import re
-from collections.abc import Collection, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
-from itertools import count
 from pathlib import Path
 from typing import Final
 
@@ -18,32 +14,31 @@ from fedjob._cluster.client import WITHOUT_FEDERATIONS, Cluster
 from fedjob._cluster.code.config_map import FILES_ANNOTATION, WITHOUT_CODE, Archive, check_rights, read_archive, stored
 from fedjob._cluster.code.packing import archive_for, warn_unsent
 from fedjob._cluster.code.script_reading import warn_of_missing_lines
+from fedjob._cluster.edits import edit, problems_of
 from fedjob._cluster.federation import ClusterHub, named_federations
 from fedjob._cluster.job import ClusterJob
-from fedjob._errors import ClusterError, ManifestError, ResultError, UsageError
+from fedjob._errors import ClusterError, ManifestError, UsageError
 from fedjob._local.checkout import fetched, git_of
 from fedjob._local.code import Code
-from fedjob._local.data_paths import claimed_sections
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.traits import probed
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform, observer, option, warn
 from fedjob_operator._adapters.kube.documents import JOBS
-from fedjob_operator._api.resolve import federation_of, project_of, yields_model
+from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.spec import CodeSpec, FederatedJobSpec
+from fedjob_operator._api.status import has_ended
 from fedjob_operator._api.types import Document, Phase, as_object, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import CLAIM_ANNOTATION, START_ANEW
-from fedjob_operator._core.lifecycle.finished import resume_point
-from fedjob_operator._core.steps.stopping import better_model
+from fedjob_operator._core.lifecycle.reopening import asks_for_training, obstacle
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._registry.references import module_of
+from fedjob_protocol._user_code.archive import digest_of
 
-MAX_BASE: Final = 35
-"""Characters of a failed job's name that the new job's name keeps; a name has at most 40."""
 WITHOUT_PRIVACY: Final = (
     "this cluster does not keep spec.privacy, so no job was created; upgrade the chart with its CRD"
 )
@@ -75,9 +70,7 @@ def create_job(
     if problems := unsupported_on_cluster(_as_submitted(job.spec) if code else job.spec):
         raise ManifestError(problems)
     _check_origin(job, options)
-    if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
-        fact = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
-        warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
+    _warn_of_namespace(cluster, job)
     if code:
         _warn_of_local_files(job, code.folder)
     if code and not git_of(job.spec):
@@ -88,10 +81,10 @@ def create_job(
     try:
         if archive:
             check_rights(cluster)
-        has_newer_fields = "code" in document["spec"] or claimed_sections(job.spec)  # an older CRD would drop them
-        needs_dry_run = bool(has_newer_fields or options.replace or options.dry_run or _has_critical_fields(document))
-        replaces_job = needs_dry_run and _try_creation(cluster, document, options)
+        replaces_job = _try_creation(cluster, document, options)
     except ClusterError as error:
+        if error.reason == "AlreadyExists":
+            return _continue_earlier(cluster, document, archive, options, error)
         # The code is a fallback if the image may have the trainer. Then the job is worth trying without it.
         is_fallback = code is not None and archive is not None and archive.fields.get("fallback")
         is_about_code = error.message.endswith(WITHOUT_CODE)
@@ -107,6 +100,33 @@ def create_job(
         if replaces_job:
             _delete_earlier(cluster, job.metadata.name)
         return cluster.create(JOBS, document)
+
+
+def _warn_of_namespace(cluster: Cluster, job: FederatedJob) -> None:
+    if not cluster.namespace and job.metadata.namespace not in ("default", cluster.current_namespace):
+        fact = f"the job goes to namespace {cluster.current_namespace}, not {job.metadata.namespace}"
+        warn(f"warning: metadata.namespace is ignored: {fact}; choose it with {option('--namespace')}")
+
+
+def _continue_earlier(
+    cluster: Cluster, document: Document, archive: Archive | None, options: SubmitOptions, refusal: ClusterError
+) -> Document:
+    """Let the job of the same name go on with a new manifest, if it has ended and can. Otherwise raise the refusal."""
+    earlier = cluster.job(document["metadata"]["name"])
+    spec = check_document(document).spec
+    if archive and earlier.spec.code and earlier.spec.code.digest == digest_of(archive.content):
+        archive = None
+        spec = spec.model_copy(update={"code": earlier.spec.code})
+    if not has_ended(earlier.status) or not asks_for_training(earlier.spec, spec):
+        raise refusal
+    causes = [str(problem) for problem in problems_of(earlier, spec)]
+    if spec.code != earlier.spec.code and earlier.status.phase is not Phase.FAILED:
+        causes.append("its code has changed")
+    if cause := causes[0] if causes else obstacle(earlier.status, spec):
+        raise ClusterError(f"{refusal.message} (it cannot go on with this manifest: {cause})", reason=refusal.reason)
+    inform(f"job {earlier.metadata.name} goes on after round {max(earlier.status.rounds.committed, 0)}")
+    with stored(cluster, archive, document) if archive and not options.dry_run else nullcontext():
+        return edit(cluster, earlier, spec, dry_run=options.dry_run)
 
 
 def _as_submitted(spec: FederatedJobSpec) -> FederatedJobSpec:
@@ -258,61 +278,3 @@ def _check_federation(cluster: Cluster, name: str) -> None:
         return
     if problem:
         warn(f"warning: the job will wait for the hub of Federation {name}: {problem}")
-
-
-def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
-    """Resume a suspended job, or continue a failed one in a new job; return the job that runs."""
-    job = source.load()
-    name = source.name
-    if job.status.phase is not Phase.FAILED:
-        if overrides:
-            raise UsageError(f"only failed jobs are resumed with changes, but {name} is {job.status.phase}")
-        return source.set_suspended(is_suspended=False)
-    point = resume_point(job.status)
-    if point is None or not yields_model(job.spec):
-        raise ResultError(f"job {name} has no model to continue from; correct its manifest and submit it again")
-    checkpoint, number = point
-    document = continuation(job, checkpoint, source.cluster.job_names())
-    _carry_budget(job, document)
-    created = create_job(source.cluster, check_document(document, overrides))
-    inform(f"{created['metadata']['name']} starts from the model of round {number} of {name}")
-    return created
-
-
-def _carry_budget(job: FederatedJob, document: Document) -> None:
-    """Give a continuation only the rest of the privacy budget, since it counts its own epsilon from zero."""
-    settings = job.spec.privacy.differential if job.spec.privacy else None
-    spent = job.status.privacy
-    if not settings or not spent or not spent.epsilon:
-        return
-    rest = math.floor((settings.max_epsilon - spent.epsilon) * 1e6) / 1e6  # rounded down to six decimals
-    if rest <= 0:
-        remedy = "get its model with `fedjob model pull`"
-        if best := better_model(job):
-            remedy += f", or the best one, of round {best.round}, with --checkpoint best"
-        raise ResultError(f"job {job.metadata.name} has spent its budget; {remedy}")
-    document["spec"]["privacy"]["differential"]["maxEpsilon"] = rest
-    both = "the epsilons and deltas of both jobs add up"
-    warn(f"warning: {job.metadata.name} has spent epsilon {spent.epsilon:.4g}, so {rest:g} are left; {both}")
-
-
-def continuation(job: FederatedJob, checkpoint: str, taken: Collection[str]) -> Document:
-    """Return the manifest of a job that trains the remaining rounds of a failed one.
-
-    Args:
-        job: The failed job.
-        checkpoint: ``Final`` or ``Best``: the model to start from.
-        taken: Names of existing jobs.
-    """
-    document = dump(job)
-    base = re.sub(r"-[0-9]+$", "", job.metadata.name)[:MAX_BASE]
-    candidates = (f"{base}-{number}" for number in count(2))
-    name = next(candidate for candidate in candidates if candidate not in taken)
-    document["metadata"] = {"name": name, "labels": dict(job.metadata.labels)}
-    spec = document["spec"]
-    spec.pop("suspend", None)  # it only released the aggregator of the failed job
-    spec["rounds"] = max(job.spec.rounds - job.status.rounds.committed, 1)
-    spec["model"]["initFrom"] = {"federatedJob": {"name": job.metadata.name, "checkpoint": checkpoint}}
-    for field in ("claimName", "continueFrom", "readOnly"):  # that volume has the rounds of the failed job
-        spec["aggregator"]["storage"].pop(field, None)
-    return document

@@ -38,7 +38,9 @@ from fedjob._page.serve import PageServer
 from fedjob._results.tracking import Tracking, check_trackers, trackers_of
 from fedjob_operator._adapters.local import LocalSettings
 from fedjob_operator._api.resolve import federation_of, scripts_of
+from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.lifecycle.reopening import obstacle
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._reconcile import OnChange
 from fedjob_operator._validation.rules import local_notes
@@ -124,7 +126,7 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
     wanted = packed(wanted, stored, code_path, start)  # chooses how many clients share a process
     with file_errors(folder.job_file):
         if plan.resume:
-            warn_of_changes(resumed(wanted, folder), wanted)
+            warn_of_changes(resumed(wanted, folder, retries=plan.retries), wanted)
         else:
             created(with_own_folders(wanted), folder, plan.home, plan.code.folder)
     return wanted, code_path, start
@@ -221,8 +223,8 @@ def supervise(
         runner.begin(folder)
         with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)) as tracking:
             job = runner.drive(lambda: train(on_change))
-            # The job has ended, so the command that would resume it is obsolete.
-            retry_while_busy(lambda: folder.continuation_file.unlink(missing_ok=True))
+            if obstacle(job.status, job.spec) or job.status.phase is Phase.COMPLETE:  # nothing is left to resume
+                retry_while_busy(lambda: folder.continuation_file.unlink(missing_ok=True))
             with runner.stoppable(tracking.abandon):
                 tracking.wait()
     return job

@@ -23,6 +23,8 @@ class Plan:
     """Folder of the run. Default: a new one below `runs`."""
     runs: Path = RUNS
     resume: bool = False
+    retries: bool = True
+    """If false, a resumed run that has failed stays so, and only tells its hub."""
     events: Path | None = None
     """Parent folder of TensorBoard event files."""
     mlflow: str | None = None

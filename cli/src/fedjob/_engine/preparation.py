@@ -15,13 +15,16 @@ from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
 from fedjob_operator._adapters.local import JobFile
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import FederatedJobStatus, has_ended
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.acceptance import layout_problems
+from fedjob_operator._core.lifecycle.reopening import asks_for_training, edit_problems, obstacle, reopened
 from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.state.context import LOCAL, Context
+from fedjob_operator._core.state.observed import Observed
 from fedjob_operator._report.privacy import CERTIFICATE_ANNOTATION
-from fedjob_operator._validation.changes import immutable_changes
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._runtime.process import utc_now
 
@@ -75,19 +78,11 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
     is_repacked = _changes_packing(wanted, job)
     # The packing may change, since each client's state has its own folder. So it is left out of the comparison.
     wanted = packed_like(wanted, job)
-    problems = immutable_changes(
-        job.spec,
-        wanted.spec,
-        committed=status.rounds.committed,
-        complete=status.phase is Phase.COMPLETE,
-        layout=status.layout,
-    )
+    problems = edit_problems(job, wanted.spec)
     if not problems and status.layout:
         problems = layout_problems(job.model_copy(update={"spec": wanted.spec}))
-    if status.phase is Phase.FAILED and wanted.spec != job.spec:
-        problems.append(Problem("spec", "cannot change after the run has failed; start a new run"))
     # A sum of secure aggregation is sealed once its parties are fixed, and each process is one party.
-    if is_repacked and is_sealed(job) and not is_finished(status):
+    if is_repacked and is_sealed(job) and status.phase is not Phase.COMPLETE:
         problems.append(Problem("spec.clientGroups", "clientsPerPod must stay: a sealed masked sum needs its parties"))
     if wanted.metadata.name != job.metadata.name:
         problems.append(Problem("metadata.name", f"the folder has a run of {job.metadata.name}"))
@@ -100,7 +95,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         problems = [Problem(item.path, edited) if item.path.endswith(fields) else item for item in problems]
     if problems:
         raise ManifestError(problems)
-    if status.phase is not Phase.FAILED:
+    if status.phase is not Phase.FAILED or not obstacle(status, wanted.spec):
         check_resumable(folder.path, job)
 
 
@@ -114,27 +109,37 @@ def _changes_packing(wanted: FederatedJob, job: FederatedJob) -> bool:
     return False
 
 
-def resumed(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
-    """Return the job of an existing run, with the changes of the manifest."""
+def resumed(wanted: FederatedJob, folder: RunFolder, *, retries: bool = True) -> FederatedJob:
+    """Return the job of an existing run, with the changes of the manifest.
+
+    A run that has ended is reopened if it can go on: a complete one after a change, a failed one if ``retries``.
+    """
+    job = folder.load()
+    has_failed = job.status.phase is Phase.FAILED
+    is_asked = retries if has_failed else asks_for_training(job.spec, wanted.spec)
+    if has_ended(job.status) and is_asked and not obstacle(job.status, wanted.spec):
+        edited = _edited(job, wanted.spec)
+        status = reopened(Context(job=edited, seen=Observed(), now=utc_now(), platform=LOCAL))
+        JobFile(folder.job_file).create(edited.model_copy(update={"status": status}))
+        observer().notify(f"note: the run goes on after round {max(status.rounds.committed, 0)}")
+    elif has_failed and retries:
+        observer().notify(f"note: the run cannot go on: {obstacle(job.status, wanted.spec)}; this was its result")
     note_lost_certificate(wanted, folder)
     job = folder.load()
-    if job.status.phase is Phase.FAILED:
-        observer().notify("note: a failed run is not resumed; this was its result")
-    if wanted.spec == job.spec:
-        return job
-    if is_finished(job.status):  # its report describes the spec that ran
-        if packed_like(wanted, job).spec != job.spec:
-            observer().notify("note: the run has ended, so the changes of the manifest have no effect")
-        return job
-    if training_end(job.status):
-        spec = job.spec.model_copy(update={"results": wanted.spec.results})
+    spec = wanted.spec
+    if has_ended(job.status):  # its report describes the spec that ran
+        spec = job.spec if is_finished(job.status) else job.spec.model_copy(update={"results": spec.results})
         if packed_like(wanted, job).spec != spec:
-            observer().notify("note: the training has ended, so only a change of spec.results has an effect")
-        wanted = wanted.model_copy(update={"spec": spec})
-    if wanted.spec.rounds != job.spec.rounds:
-        observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {wanted.spec.rounds}")
-    if packing_of(wanted.spec) != packing_of(job.spec):  # `overdue` and `replaced` refer to the former processes
+            observer().notify("note: the training has ended, so the changes of its settings have no effect")
+    return job if spec == job.spec else JobFile(folder.job_file).create(_edited(job, spec))
+
+
+def _edited(job: FederatedJob, spec: FederatedJobSpec) -> FederatedJob:
+    """Return a job with another spec."""
+    if spec.rounds != job.spec.rounds:
+        observer().notify(f"note: spec.rounds: changed from {job.spec.rounds} to {spec.rounds}")
+    if packing_of(spec) != packing_of(job.spec):  # `overdue` and `replaced` refer to the former processes
         clients = job.status.clients.model_copy(update={"overdue": (), "replaced": ()})
         job = job.model_copy(update={"status": job.status.model_copy(update={"clients": clients})})
     metadata = job.metadata.model_copy(update={"generation": job.metadata.generation + 1})
-    return JobFile(folder.job_file).create(job.model_copy(update={"spec": wanted.spec, "metadata": metadata}))
+    return job.model_copy(update={"spec": spec, "metadata": metadata})

@@ -173,6 +173,7 @@ class SubmittedJobs:
             folder=run.path,
             runs=run.path.parent,
             resume=True,
+            retries=False,
             environment=dict(os.environ),
             link=kept_link(run, self._federation),
         )

@@ -234,7 +234,10 @@ class _AppRun:
                 choose(wanted.metadata.name, folder.path, resume=False)  # raises in that case
         elif finished.job_file.exists():
             stored = finished.load()
-            if problems := immutable_changes(stored.spec, packed_like(wanted, stored).spec, complete=True):
+            problems = immutable_changes(stored.spec, packed_like(wanted, stored).spec)
+            if wanted.spec.rounds > stored.spec.rounds:
+                problems.append(Problem("spec.rounds", "cannot be raised in a stage that another one has followed"))
+            if problems:
                 raise ManifestError(problems)
         elif stage_of(folder.load()) == stage_of(wanted):
             check_resumed(wanted, folder)

@@ -11,6 +11,7 @@ from filelock import FileLock, Timeout
 from fedjob._errors import ResultError, file_errors
 from fedjob._local.large_files import content_of
 from fedjob_operator._adapters.run_folder import aggregator_folders
+from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.reasons import Reason
@@ -20,7 +21,7 @@ from fedjob_protocol.aggregator_api import CheckpointInfo
 
 
 def check_resumable(path: Path, job: FederatedJob) -> None:
-    """Refuse a folder on which the job would fail: a failed run stays failed, even after its files are restored.
+    """Refuse a folder on which the job would fail.
 
     Raises:
         FedjobError: If no aggregator has the job's last round intact, or a client's layers or state are damaged.
@@ -71,10 +72,10 @@ def _aggregator_error(folder: Path, job: FederatedJob) -> FolderError | None:
 def _fits_status(checkpoint: CheckpointInfo | None, job: FederatedJob) -> bool:
     """Return whether a checkpoint is the one in the status, or that of the round in progress."""
     status_digest = job.status.model.digest if job.status.model else None
-    current = job.status.current_round
     if checkpoint is None:
         return status_digest is None
     if checkpoint.digest == status_digest:
         return True
     # The run may have ended after the aggregator's commit, but before the status recorded it.
-    return current is not None and checkpoint.round == current.number and checkpoint.parent == status_digest
+    was_in_round = job.status.current_round is not None or job.status.phase is Phase.FAILED
+    return was_in_round and checkpoint.round == job.status.rounds.committed + 1 and checkpoint.parent == status_digest

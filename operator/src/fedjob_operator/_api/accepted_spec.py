@@ -22,9 +22,9 @@ ALWAYS: Final = re.compile(
 WHILE_SUSPENDED: Final = re.compile(
     r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
 )
-"""Fields that describe pods, and may be changed before round 1, or while the job is suspended and has none."""
+"""Fields that describe pods, and may be changed before round 1, and while the job is suspended or finished."""
 _UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
-"""The fields of `ALWAYS` that reports describe. They keep the values that they have when the training ends."""
+"""The fields of `ALWAYS` that reports describe. After the training, they change only if the job goes on."""
 _ABSENT: Final = object()
 
 
@@ -82,6 +82,16 @@ def spec_in_effect(
     )
     document = merge.value("spec", dump(accepted), dump(edited))
     return FederatedJobSpec.model_validate(document), tuple(merge.ignored)
+
+
+def spec_if_reopened(record: str, edited: FederatedJobSpec, phase: Phase) -> FederatedJobSpec:
+    """Return the accepted spec with the edits that apply if a job goes on after its end."""
+    accepted = FederatedJobSpec.model_validate_json(record)
+    may_change_code = phase is Phase.FAILED and accepted.code is not None and edited.code is not None
+    merge = _Merge(
+        may_change_pods=True, may_change_code=may_change_code, is_finished=False, has_training_ended=False, ignored=[]
+    )
+    return FederatedJobSpec.model_validate(merge.value("spec", dump(accepted), dump(edited)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

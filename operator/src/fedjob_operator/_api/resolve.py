@@ -23,7 +23,7 @@ from pydantic import Field
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
 from fedjob_operator._api.status import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
-from fedjob_operator._api.workload import built_in_model_name, rules_of, strategy_rules_of
+from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import traits_of
@@ -273,11 +273,6 @@ def rounds_text(spec: FederatedJobSpec, count: int, total: int | None = None) ->
 def yields_model(spec: FederatedJobSpec) -> bool:
     """Return whether the job's checkpoints are models, rather than the state of an analysis."""
     return strategy_rules_of(spec).yields_model
-
-
-def can_resume(spec: FederatedJobSpec) -> bool:
-    """Return whether a new job can usefully continue from the model of this one after a failure."""
-    return rules_of(spec).can_resume(traits(spec))
 
 
 def data_sections(spec: FederatedJobSpec) -> dict[str, DataSpec | DataOverride]:

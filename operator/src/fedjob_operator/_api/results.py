@@ -31,6 +31,8 @@ def destination_of(spec: FederatedJobSpec, *, on_cluster: bool) -> Results | Non
 def located(job: FederatedJob, destination: Results) -> ResultsStatus:
     """Return the first status of a destination. The folder has the job's unique id, so no other job writes to it."""
     folder = f"{job.metadata.name}-{job.metadata.uid}"
+    if job.status.extended_after is not None:  # the first folder may be complete, and is never changed then
+        folder += f"-after-{job.status.extended_after}"
     parents = [part for part in (destination.path or "").split("/") if part not in ("", ".")]
     return ResultsStatus(
         state=ResultsState.CHECKING,

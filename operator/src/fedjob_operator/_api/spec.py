@@ -436,7 +436,7 @@ class FederatedJobSpec(Message):
     """Desired state of the job."""
 
     rounds: NumRounds
-    """Number of rounds. May be changed until the job is complete, but not below the committed rounds."""
+    """Number of rounds. May be changed, but not below the committed rounds. A complete job goes on if it is raised."""
     seed: Counter = 0
     """Seed of all randomness: initial model, partition, selection, training. Immutable. Default 0."""
     model: ModelSpec
@@ -476,7 +476,7 @@ class FederatedJobSpec(Message):
     `stateless`, and with secure aggregation, `model.exclude`, `training.localBaseline` or a strategy with memory."""
     code: CodeSpec | None = None
     """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending, and code
-    from Git until the job has `status.startTime`; then immutable. Default: trainers are in the images."""
+    from Git until the job has `status.startTime`; later only after a failure. Default: trainers are in the images."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)

@@ -748,6 +748,10 @@ class FederatedJobStatus(Answer):
     """Number of rounds."""
     current_round: CurrentRound | None = None
     """The current round."""
+    failed_round: CurrentRound | None = None
+    """The round in which the job has failed. It is repeated if the job goes on."""
+    extended_after: RoundNumber | None = None
+    """The round after which the job was last complete, if it has gone on since."""
     failed_attempts: Counter = 0
     """Failed attempts at the current round, which maxAttempts limits."""
     clients: Clients = Clients()
@@ -850,10 +854,20 @@ def has_opened_round_1(status: FederatedJobStatus) -> bool:
 
 
 def may_correct_code(status: FederatedJobStatus) -> bool:
-    """Return whether nothing depends on the job's code yet: no initial model, and no earlier job's rounds."""
+    """Return whether nothing depends on the job's code yet: no initial model, and no earlier job's rounds.
+
+    The new code of a failed job can be corrected too, until it is prepared.
+    """
+    if status.code and not status.code.is_prepared:
+        return status.completion_time is None
     return status.start_time is None and status.volume is None and status.completion_time is None
 
 
 def training_end(status: FederatedJobStatus) -> TrainingEnd | None:
     """Return how the training has ended, if the job only waits for its results to be written."""
     return status.results.training_end if status.results else None
+
+
+def has_ended(status: FederatedJobStatus) -> bool:
+    """Return whether the job is finished, or only waits for its results to be written."""
+    return status.phase in (Phase.COMPLETE, Phase.FAILED) or training_end(status) is not None

@@ -6,9 +6,15 @@ from typing import Any, Final, Literal, Self
 from pydantic import Field
 from typing_extensions import override
 
-from fedjob_operator._api.accepted_spec import spec_in_effect
+from fedjob_operator._api.accepted_spec import spec_if_reopened, spec_in_effect
 from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
-from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, may_correct_code, training_end
+from fedjob_operator._api.status import (
+    FederatedJobStatus,
+    has_ended,
+    has_opened_round_1,
+    may_correct_code,
+    training_end,
+)
 from fedjob_operator._api.types import Counter, Label, ObjectName, Text, Time
 from fedjob_protocol.wire import Answer, Message
 
@@ -23,6 +29,8 @@ JOB_UID_LABEL: Final = f"{GROUP}/job-uid"
 """Unique id of the job, so that a recreated job does not adopt the pods of its namesake."""
 ROLE_LABEL: Final = f"{GROUP}/role"
 INDEX_LABEL: Final = f"{GROUP}/index"
+EXTENDED_LABEL: Final = f"{GROUP}/extended-after"
+"""On model servers: ``status.extendedAfter``, so that they are replaced when their job is complete again."""
 TLS_LABEL: Final = f"{GROUP}/tls"
 """On pods that serve HTTPS."""
 READER_SECRET_ANNOTATION: Final = f"{GROUP}/reader-secret"
@@ -68,6 +76,7 @@ class FederatedJob(Message):
     status: FederatedJobStatus = FederatedJobStatus()
     """Observed state of the job, written by the operator."""
     _ignored_edits: tuple[str, ...] = ()
+    _next_spec: FederatedJobSpec | None = None
 
     @override
     def model_post_init(self, _context: Any, /) -> None:
@@ -114,6 +123,11 @@ class FederatedJob(Message):
         """Paths of the fields that were edited in the parsed document, but keep their accepted values in `spec`."""
         return self._ignored_edits
 
+    @property
+    def next_spec(self) -> FederatedJobSpec:
+        """The spec with which a job that has ended would go on."""
+        return self._next_spec or self.spec
+
     @classmethod
     def from_document(cls, document: Mapping[str, Any]) -> Self:
         """Parse an object of a manifest or the API server, with camelCase names only.
@@ -136,4 +150,8 @@ class FederatedJob(Message):
             may_correct_code=may_correct_code(job.status),
         )
         job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
+        if ignored_edits and has_ended(job.status):
+            is_fixed = bool(job.status.layout or job.status.volume)
+            next_spec = spec_if_reopened(job.status.accepted_spec, job.spec, job.status.phase) if is_fixed else job.spec
+            job._next_spec = next_spec  # noqa: SLF001 - of this class
         return job.model_copy(update={"spec": spec})

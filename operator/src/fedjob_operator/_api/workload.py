@@ -15,7 +15,6 @@ from fedjob_operator._api.types import Document
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
 from fedjob_protocol._registry.workloads import part_of_job
-from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.training import OPTIMIZERS
 from fedjob_protocol.wire import Message
 
@@ -72,10 +71,6 @@ class WorkloadRules:
     def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
         """Return the model that the report describes, and that commands take by default."""
         return status.model
-
-    def can_resume(self, traits: Traits, /) -> bool:
-        """Return whether a new job can usefully continue from a failed job's model, given its algorithm's traits."""
-        return traits.trains
 
 
 def built_in_model_name(spec: FederatedJobSpec) -> str | None:

@@ -18,7 +18,7 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
 from fedjob_operator._api.status import Images, Serving
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._api.v1alpha1 import READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
 from fedjob_operator._build.claims import STATE_VOLUME, client_claims
@@ -184,6 +184,8 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     template_metadata = as_object(pod.get("metadata"))
     selector = selecting_labels(job.metadata.uid, SERVER_ROLE)
     server_labels = {**job_labels(job), **selector, COMPONENT_LABEL: SERVER_ROLE, **key_labels(job)}
+    if job.status.extended_after is not None:
+        server_labels[EXTENDED_LABEL] = str(job.status.extended_after)
     metadata = {
         "labels": {**as_object(template_metadata.get("labels")), **server_labels},
         "annotations": annotations_of(template_metadata),

@@ -6,7 +6,7 @@ triggered: the result does not depend on earlier events. It accepts any spec and
 Each part of the decision gets a `Context` with the job, the observations and the time. It returns a `Step` with the new
 status and the actions, or ``None`` if it has no reason to hold the job up. The parts nest in this order:
 
-1. `_decide_job`: a finished job only cleans up, and serves its model.
+1. `_decide_job`: a finished job only cleans up, and serves its model, unless `follow_request` reopens it.
 2. `_decide_unfinished`: accept the spec, prepare the code, suspend or resume, and wait for the sites of a federation.
 3. `_train`: create and replace pods. After the last round, `_deliver` takes its place until the results are written.
 4. `_advance`: check the aggregator, and drive the current round.
@@ -58,15 +58,10 @@ from fedjob_operator._core.lifecycle.failures import (
     unusable_volume,
     waits_in_vain,
 )
-from fedjob_operator._core.lifecycle.finished import (
-    delete_updates,
-    look_after,
-    notify_members,
-    wind_up,
-    with_resume_hint,
-)
+from fedjob_operator._core.lifecycle.finished import delete_updates, look_after, notify_members, wind_up
 from fedjob_operator._core.lifecycle.preparation import prepare_code
-from fedjob_operator._core.lifecycle.spec_record import with_spec_record
+from fedjob_operator._core.lifecycle.reopening import follow_request, with_resume_hint
+from fedjob_operator._core.lifecycle.spec_record import with_schedule_warning, with_spec_record
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
 from fedjob_operator._core.scheduling.giving_way import await_gpus, contending, with_trial
@@ -143,8 +138,10 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
         if due is not None and now < due:
             return Step(status=job.status, wake_at=due)
         return Step(status=job.status, actions=deletions)
-    step = _decide_job(context)
-    step = replace(step, status=with_spec_record(context, step.status))
+    step = follow_request(context)
+    if step is None:
+        step = _decide_job(context)
+        step = replace(step, status=with_spec_record(context, step.status))
     return record_ended(context, seen.pods, step).waking(verdicts_due)
 
 
@@ -189,6 +186,7 @@ def _with_spec(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobSta
     generation = job.metadata.generation
     if status.rounds.total == total and status.observed_generation == generation:
         return status
+    status = with_schedule_warning(job, status, total)
     rounds = status.rounds.model_copy(update={"total": total})
     return status.model_copy(update={"observed_generation": generation, "rounds": rounds})
 

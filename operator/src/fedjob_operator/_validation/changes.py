@@ -23,7 +23,6 @@ def immutable_changes(
     new: FederatedJobSpec,
     *,
     committed: int = -1,
-    complete: bool = False,
     layout: Sequence[LayoutEntry] = (),
 ) -> list[Problem]:
     """Return the changes that are not allowed, in the order of a manifest.
@@ -32,17 +31,11 @@ def immutable_changes(
         old: The current spec.
         new: The edited spec.
         committed: Number of the last committed round; -1 if there is none.
-        complete: Whether the job is complete.
         layout: The client indices that each group got when the job was accepted. No group can grow beyond them.
     """
     problems = list(_changes(["spec"], dump(old), dump(new), suspended=old.suspend))
     if new.rounds < committed:
         message = f"{new.rounds} is less than the number of committed rounds ({committed})"
-        problems.append(Problem("spec.rounds", message))
-    if complete and new.rounds > old.rounds:
-        message = (
-            f"cannot be raised to {new.rounds}: the job is complete; continue in a new one with spec.model.initFrom"
-        )
         problems.append(Problem("spec.rounds", message))
     # The data were partitioned for a fixed number of clients, so a further one would have no share.
     limits = {group.name: group_capacity(group) for group in old.client_groups}

@@ -578,7 +578,7 @@ class Reason(StrEnum):
             "The aggregator has fewer committed rounds than the job's status records. Committed rounds are never "
             "repeated."
         ),
-        "Restore the folder or volume, or start a new job, with `initFrom` if you have saved a model.",
+        "Restore the folder or volume, and resume the job. Or start a new one, with `initFrom` if you have a model.",
         Trait.NO_MODEL | Trait.REPORTED,
     )
     CANNOT_CONTINUE = (
@@ -693,7 +693,7 @@ class Reason(StrEnum):
     NOT_CONVERGED = (
         "NotConverged",
         "An algorithm that stops by itself, such as Newton, had not reached its result by the last round.",
-        "Start a new job with more `rounds`, or with `strategy.parameters.ridge`.",
+        "Raise `rounds`, and the job goes on. Or start a new job with `strategy.parameters.ridge`.",
     )
     INITIAL_MODEL_LOST = (
         "InitialModelLost",
@@ -718,7 +718,7 @@ class Reason(StrEnum):
     ACTIVE_DEADLINE_EXCEEDED = (
         "ActiveDeadlineExceeded",
         "The job ran longer than `activeDeadlineSeconds`.",
-        "Start a new job with a higher `activeDeadlineSeconds`.",
+        "Raise `activeDeadlineSeconds`, and the job goes on.",
     )
     STOPPED = (
         "Stopped",

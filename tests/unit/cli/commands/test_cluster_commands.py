@@ -5,13 +5,6 @@ from click.testing import CliRunner
 
 from fedjob._cli.commands.root import PLUGIN, cli
 from fedjob._cluster.job import ClusterJob
-from fedjob._cluster.submission import continuation
-from fedjob._manifest.reading import check_document
-from fedjob_operator._api.status import BestModel
-from fedjob_operator._core.lifecycle.finished import resume_point
-from fedjob_operator._core.state.conditions import finish
-from fedjob_protocol._codes.reasons import Reason
-from tests.support.builders import EPOCH, a_job, chain_digest
 
 
 @pytest.mark.parametrize(
@@ -77,23 +70,3 @@ def test_an_option_of_another_tool_suggests_the_manifest_field(arguments, field)
     done = CliRunner().invoke(cli, ["run", "job.yaml", *arguments])
     assert done.exit_code == 2
     assert f"--set {field}\n" in done.output
-
-
-def test_a_failed_job_is_continued_with_the_rounds_that_are_left():
-    job = a_job().having(rounds=5, suspend=True, aggregator={"storage": {"claimName": "mine"}}).committed(3).build()
-    document = continuation(job, "Final", {"job", "job-2"})
-    assert (document["metadata"]["name"], document["spec"]["rounds"]) == ("job-3", 2)
-    assert document["spec"]["model"]["initFrom"] == {"federatedJob": {"name": "job", "checkpoint": "Final"}}
-    spec = check_document(document).spec
-    assert (spec.suspend, spec.aggregator.storage.claim_name) == (False, None), "the failed job's own"
-
-
-@pytest.mark.parametrize(
-    ("reason", "begins"),
-    [(Reason.TRAINER_ERROR, ("Final", 3)), (Reason.DIVERGED, ("Best", 1)), (Reason.CHECKPOINT_LOST, None)],
-)
-def test_a_job_that_diverged_is_continued_from_its_best_model(reason, begins):
-    best = BestModel(round=1, value=0.9, digest=chain_digest(1))
-    job = a_job().committed(3).with_status(best=best).build()
-    status = finish(job.status, failed=True, reason=reason, message="", now=EPOCH)
-    assert resume_point(status) == begins

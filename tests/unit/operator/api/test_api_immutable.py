@@ -35,12 +35,6 @@ def test_rounds_cannot_drop_below_the_committed_count():
     assert changes({}, {"rounds": 1}, committed=2) == ["spec.rounds: 1 is less than the number of committed rounds (2)"]
 
 
-def test_a_complete_job_gets_no_more_rounds():
-    (problem,) = changes({}, {"rounds": 9}, complete=True)
-    assert problem.startswith("spec.rounds: cannot be raised to 9: the job is complete; continue in a new one")
-    assert changes({}, {"rounds": 3}, complete=True) == []
-
-
 def test_replicas_cannot_exceed_the_partition_size():
     five, six, four = ({"clientGroups": [{"name": "a", "replicas": count}]} for count in (5, 6, 4))
     fixed = layout(spec(**five))

@@ -1,6 +1,6 @@
 """The choice of a workload's rules, also for an invalid spec that mixes two workloads."""
 
-from fedjob_operator._api.resolve import can_resume, planned_rounds
+from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from tests.unit.operator.api_samples import spec
@@ -9,7 +9,6 @@ from tests.unit.operator.api_samples import spec
 def test_an_algorithm_without_its_model_selects_no_workload():
     mixed = spec(model={"name": "softmax"}, strategy={"name": "Boosting"})
     assert type(rules_of(mixed)) is WorkloadRules
-    assert not can_resume(mixed)
 
 
 def test_a_mixed_spec_gets_the_refusals_of_both_workloads():

@@ -6,11 +6,8 @@ import shutil
 import pytest
 
 import fedjob
-from fedjob._cluster.submission import _carry_budget
 from fedjob._local.folder import RunFolder
 from fedjob._page.data import JobPage
-from fedjob_operator._api.status import PrivacyStatus
-from fedjob_operator._api.types import dump
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from tests.integration.steering import invoke
 from tests.support.builders import a_job, digest_of
@@ -105,13 +102,3 @@ def test_a_status_without_the_figure_does_not_read_as_zero():
     job = a_job().having(privacy={"differential": NOISE})
     assert privacy_line(job.build()) == "epsilon 0.000 of 4 at delta 1e-05 for each record; TLS between pods"
     assert privacy_line(job.committed(2).build()).startswith("epsilon unknown of 4")
-
-
-def test_the_continuation_of_a_failed_job_gets_the_rest_of_its_budget():
-    job = a_job().having(privacy={"differential": NOISE})
-    document = dump(job.build())
-    with pytest.warns(fedjob.FedjobWarning, match="add up"):
-        _carry_budget(job.with_status(privacy=PrivacyStatus(epsilon=2.5)).build(), document)
-    assert document["spec"]["privacy"]["differential"]["maxEpsilon"] == 1.5
-    with pytest.raises(fedjob.ResultError, match="has spent its budget"):
-        _carry_budget(job.with_status(privacy=PrivacyStatus(epsilon=4.0)).build(), document)

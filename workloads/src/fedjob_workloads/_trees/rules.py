@@ -18,7 +18,6 @@ from fedjob_operator._api.spec import FederatedJobSpec, Training
 from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
 from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol.algorithms import Traits
 
 _PARAMETERS: Final = "spec.model.parameters"
 _TRAINING_REMEDIES: Final = {
@@ -94,11 +93,6 @@ class TreeRules(WorkloadRules):
     def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
         """Return the best model, which is the newest without the trees that have made it worse."""
         return status.best or status.model
-
-    @override
-    def can_resume(self, traits: Traits, /) -> bool:
-        """Return true: a new job adds its trees to those of its initial model."""
-        return True
 
 
 RULES: Final = TreeRules()

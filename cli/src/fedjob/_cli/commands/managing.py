@@ -224,12 +224,12 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
 @OVERRIDES
 @ON_CLUSTER
 def resume_command(target: str, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
-    """Continue a job that was stopped or interrupted.
+    """Continue a job that was stopped, was interrupted or has failed.
 
     A local run continues in this terminal, with the settings and options that it ran with, and with the exit codes of
     `fedjob run`. Its manifest is not read again; use --set for changes. Set any environment variables as before.
 
-    On a cluster, a failed job can also be resumed: it continues from its last committed round in a new job.
+    To train a complete job further, raise its rounds: --set spec.rounds=40.
     """
     # A folder without a run, such as that of the job's code, may have the name of a job on a cluster.
     is_local = Path(target).name != target or Path(target, "job.json").exists()

@@ -21,7 +21,7 @@ from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
 from fedjob_operator._api.types import ConditionType, Document, Phase
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._build.names import MANAGER
-from fedjob_operator._core.lifecycle.spec_record import EDIT_IGNORED, edit_warning
+from fedjob_operator._core.lifecycle.spec_record import EDIT_IGNORED, SCHEDULE_CHANGED, warning_of
 from fedjob_operator._core.scheduling.disruptions import stop_message
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import HEALTHY, UNREADY, Reason
@@ -77,9 +77,10 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
     were_gpus_unused = gpus_before is not None and gpus_before.reason == Reason.GPU_UNUSED
     if gpus and gpus.reason == Reason.GPU_UNUSED and not were_gpus_unused:
         reportable.append(Change(reason=gpus.reason, message=gpus.message, is_warning=True))
-    ignored_edit = edit_warning(after)
-    if ignored_edit and ignored_edit != edit_warning(before):
-        reportable.append(Change(reason=EDIT_IGNORED, message=ignored_edit, is_warning=True))
+    for kind in (EDIT_IGNORED, SCHEDULE_CHANGED):
+        warning = warning_of(after, kind)
+        if warning and warning != warning_of(before, kind):
+            reportable.append(Change(reason=kind, message=warning, is_warning=True))
     return tuple(reportable)
 
 

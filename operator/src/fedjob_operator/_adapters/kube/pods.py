@@ -45,7 +45,7 @@ from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import FederatedJobStatus, KeptVolume, Serving
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, FederatedJob
+from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, JOB_UID_LABEL, FederatedJob
 from fedjob_operator._build.access import (
     READER_SECRET,
     REGISTRATION_SECRET,
@@ -177,8 +177,10 @@ class KubePods:
             existing = await self._create(job, DEPLOYMENTS, wanted, job.status.volume)
             spec = as_object(existing.get("spec"))
             template = as_object(spec.get("template"))
-            if label(template, KEY_LABEL) != (job.status.key_id or ""):
-                template = wanted["spec"]["template"]  # the credentials are derived from another key
+            has_other_key = label(template, KEY_LABEL) != (job.status.key_id or "")
+            has_other_model = label(template, EXTENDED_LABEL) != label(wanted["spec"]["template"], EXTENDED_LABEL)
+            if has_other_key or has_other_model:
+                template = wanted["spec"]["template"]
             common = ObjectMetadata.of_job(job, self.settings)
             template = common.renewed_in(template, wanted["spec"]["template"])
             changed = common.renewed_in(existing, wanted)

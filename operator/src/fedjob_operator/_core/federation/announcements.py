@@ -119,9 +119,8 @@ def publish(context: Context, step: Step) -> Step:
         is_local_run = not context.platform.looks_after_finished
         if is_local_run:
             actions = ()
-            # `fedjob resume` refuses a run that has failed.
-            command = "use `fedjob resume` on this run" if is_complete else "run the job again with --resume"
-            remedy = f"{command} while the hub is running"
+            command = "`fedjob resume`" if is_complete else "`fedjob resume` or `fedjob delete`"
+            remedy = f"use {command} on this run while the hub is running"
         elif outage and outage.reason is Reason.FEDERATION_NOT_FOUND:
             fields = {"is_published": False}
             remedy = "the federation is gone"

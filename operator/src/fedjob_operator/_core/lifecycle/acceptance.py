@@ -301,6 +301,8 @@ def contradiction(context: Context, state: AggregatorState) -> tuple[Reason, str
         return Reason.CHECKPOINT_LOST, f"{message}; restore the folder of this job, or start a new job"
     # The aggregator commits the current round before the status learns of it.
     highest_possible = current.number if current else status_round
+    if current is None and status.released_at and state.committed and state.committed.parent == expected:
+        highest_possible += 1  # a failed job has gone on, and its stored status has no failedRound
     if status.volume and training_end(status):  # a kept volume may have a last round that this job has no need of
         highest_possible = max(highest_possible, status.volume.round or 0)
     if not status_round <= folder_round <= highest_possible:

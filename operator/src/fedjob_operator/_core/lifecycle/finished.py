@@ -11,9 +11,9 @@ one too. In a federation, the sites get the results through their hub, which fet
 from datetime import datetime, timedelta
 from typing import Final
 
-from fedjob_operator._api.resolve import can_resume, is_secure
+from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving, training_end
-from fedjob_operator._api.types import Checkpoint, ConditionType
+from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator._core.federation.announcements import hub_needs_aggregator, is_publishing
 from fedjob_operator._core.scheduling.pods import release_pods, serve_model
@@ -259,29 +259,3 @@ def notify_members(context: Context) -> tuple[Action, ...]:
 def _final_deadline(context: Context) -> datetime:
     """Return until when members may fetch the final model. They get the time of a round, which includes a download."""
     return after(_finished_at(context), context.spec.round_policy.deadline_seconds)
-
-
-def resume_point(status: FederatedJobStatus) -> tuple[Checkpoint, int] | None:
-    """Return the checkpoint that a failed job can continue from, and its round: the best after a divergence."""
-    failure = status.condition(ConditionType.FAILED)
-    if failure is None or status.model is None or failure.reason in NO_MODEL:
-        return None
-    if failure.reason == Reason.DIVERGED and status.best is not None:
-        return Checkpoint.BEST, status.best.round
-    return Checkpoint.FINAL, status.model.round
-
-
-def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
-    """Return the status of a job that has just failed, with the command that continues it in the message."""
-    job = context.job
-    failure = status.condition(ConditionType.FAILED)
-    point = resume_point(status)
-    if failure is None or not status.holds(failure.type) or point is None or not context.platform.has_containers:
-        return status
-    if not can_resume(job.spec):  # its message says what to change
-        return status
-    command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
-    _checkpoint, round_number = point
-    hint = f"; `{command}` continues from round {round_number} in a new job"
-    message = failure.message[: MAX_MESSAGE - len(hint)] + hint
-    return set_condition(status, ConditionType.FAILED, Reason(failure.reason), message, now=context.now)

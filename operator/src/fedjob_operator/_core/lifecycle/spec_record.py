@@ -1,4 +1,4 @@
-"""Keep the accepted spec in the status of a job on a cluster, and warn of edits that have no effect.
+"""Keep the accepted spec in the status of a job on a cluster, and warn of surprising edits.
 
 A local run needs no such record: the spec in its folder is one, which ``--resume`` compares with the manifest.
 """
@@ -6,15 +6,19 @@ A local run needs no such record: the spec in its folder is one, which ``--resum
 from typing import Final
 
 from fedjob_operator._api.accepted_spec import spec_record
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.resolve import CosineSchedule, schedule_of
+from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.acceptance import spec_drift
 from fedjob_operator._core.lifecycle.corrections import with_correction
+from fedjob_operator._core.lifecycle.reopening import obstacle
 from fedjob_operator._core.state.conditions import is_finished, with_warning
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import MAX_MESSAGE
 from fedjob_protocol._codes.errors import shortened
 
 EDIT_IGNORED: Final = "EditIgnored"
+SCHEDULE_CHANGED: Final = "ScheduleChanged"
 _MAX_FIELDS: Final = 5
 """Maximum number of fields that the warning names."""
 
@@ -27,7 +31,7 @@ def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJ
     record = spec_record(context.spec)
     if record != status.accepted_spec:
         status = with_correction(context, status).model_copy(update={"accepted_spec": record})
-    return _with_edit_warning(status, context.job.ignored_edits)
+    return _with_edit_warning(context.job, status)
 
 
 def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
@@ -42,20 +46,34 @@ def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
     return is_accepted_now or status.volume is not None  # taking over an earlier job's volume fixes the spec too
 
 
-def _with_edit_warning(status: FederatedJobStatus, paths: tuple[str, ...]) -> FederatedJobStatus:
-    """Return the status with a warning about these fields, or without one if there are none."""
-    message = _edit_message(paths) if paths else None
-    return status if message == edit_warning(status) else with_warning(status, EDIT_IGNORED, message)
+def _with_edit_warning(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
+    """Return the status with a warning about the job's ignored edits, or without one if there are none."""
+    message = _edit_message(job) if job.ignored_edits else None
+    return status if message == warning_of(status, EDIT_IGNORED) else with_warning(status, EDIT_IGNORED, message)
 
 
-def _edit_message(paths: tuple[str, ...]) -> str:
-    fields = shortened(paths, _MAX_FIELDS)[: MAX_MESSAGE // 2]
+def _edit_message(job: FederatedJob) -> str:
+    fields = shortened(job.ignored_edits, _MAX_FIELDS)[: MAX_MESSAGE // 2]
+    if job.next_spec != job.spec and (cause := obstacle(job.status, job.next_spec)):
+        return f"the edit of {fields} has no effect, since the job cannot go on: {cause}"
     return (
         f"the edit of {fields} has no effect: the job and its results follow status.acceptedSpec; "
         "undo the edit, or create a new job with it"
     )
 
 
-def edit_warning(status: FederatedJobStatus) -> str | None:
-    """Return the message about ignored edits, if the status has one."""
-    return next((warning.message for warning in status.warnings or () if warning.reason == EDIT_IGNORED), None)
+def with_schedule_warning(job: FederatedJob, status: FederatedJobStatus, total: int) -> FederatedJobStatus:
+    """Return the status with a warning if a new total of rounds changes a schedule that has begun."""
+    depends_on_total = isinstance(schedule_of(job.spec.training.learning_rate_schedule), CosineSchedule)
+    if not depends_on_total or not has_opened_round_1(status) or status.rounds.total == total:
+        return status
+    message = (
+        f"spec.rounds was changed from {status.rounds.total} to {total} after round {status.rounds.committed}; "
+        f"the remaining rounds follow the Cosine schedule of {total} rounds, which the earlier ones did not"
+    )
+    return with_warning(status, SCHEDULE_CHANGED, message)
+
+
+def warning_of(status: FederatedJobStatus, reason: str) -> str | None:
+    """Return the message of a warning, if the status has it."""
+    return next((warning.message for warning in status.warnings or () if warning.reason == reason), None)

@@ -49,7 +49,7 @@ from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._federation.obstacles import POD_WAITS, pod_obstacle
 
 TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
-"""Phases that a job never leaves."""
+"""Phases that a job leaves only if it is asked to go on."""
 _STOPPED: Final = frozenset({Phase.SUSPENDING, Phase.SUSPENDED})
 TRANSITIONS: Final = MappingProxyType(
     {
@@ -58,13 +58,15 @@ TRANSITIONS: Final = MappingProxyType(
         Phase.STARTING: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING, Phase.WAITING_FOR_CLIENTS})
         | TERMINAL
         | _STOPPED,
-        Phase.RUNNING: frozenset({Phase.AWAITING_APPROVAL, Phase.WAITING_FOR_CLIENTS}) | TERMINAL | _STOPPED,
+        Phase.RUNNING: frozenset({Phase.AWAITING_APPROVAL, Phase.STARTING, Phase.WAITING_FOR_CLIENTS})
+        | TERMINAL
+        | _STOPPED,
         Phase.WAITING_FOR_CLIENTS: frozenset({Phase.AWAITING_APPROVAL, Phase.RUNNING}) | TERMINAL | _STOPPED,
         # The suspension may be cancelled before all pods are gone.
         Phase.SUSPENDING: frozenset({Phase.SUSPENDED, Phase.STARTING, Phase.FAILED}),
         Phase.SUSPENDED: frozenset({Phase.STARTING, Phase.FAILED}),
-        Phase.COMPLETE: frozenset[Phase](),
-        Phase.FAILED: frozenset[Phase](),
+        Phase.COMPLETE: frozenset({Phase.STARTING}),
+        Phase.FAILED: frozenset({Phase.PENDING, Phase.STARTING}),
     }
 )
 """Phases that may follow each phase; a job may also stay in its phase."""
@@ -153,7 +155,7 @@ def finish(
     status = set_condition(status, ConditionType.PROGRESSING, reason, message, holds=False, now=now)
     clients = status.clients.model_copy(update={"silent": None})
     update = {"completion_time": now, "current_round": None, "startup": None, "giving_way": None, "clients": clients}
-    return status.model_copy(update=update)
+    return status.model_copy(update={**update, "failed_round": status.current_round if failed else None})
 
 
 def is_finished(status: FederatedJobStatus) -> bool:

@@ -28,7 +28,7 @@ from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 RESTARTED: Final = "BudgetRestarted"
 RESTART_WARNING: Final = (
     "the privacy budget starts anew and does not cover the model of spec.model.initFrom; if that was trained on the "
-    "same data, add its epsilon and delta to those of this job"
+    "same data, add its epsilon and delta to those of this job; more spec.rounds in the first job stay in one budget"
 )
 
 

@@ -92,8 +92,8 @@ def test_before_the_initial_model_zero_rounds_are_shown():
 # The table of phases
 
 
-def test_terminal_phases_have_no_transitions():
-    assert {phase for phase, following in TRANSITIONS.items() if not following} == TERMINAL
+def test_a_finished_job_can_only_start_again():
+    assert {after for phase in TERMINAL for after in TRANSITIONS[phase]} == {Phase.PENDING, Phase.STARTING}
 
 
 def test_every_phase_can_be_reached():
