@@ -1,69 +1,130 @@
-"""`helm upgrade` from the chart and images of a release, in the middle of a job."""
+"""`helm upgrade` from the last release, in the middle of jobs, with the steps that they name."""
+
+import json
+from functools import partial
 
 import pytest
+from safetensors.numpy import load_file
 
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.e2e.installation import Installation, images, load
 from tests.e2e.jobs import (
     JOB_SECONDS,
-    LONG_TRAINING,
     MANY_ROUNDS,
     digits,
     is_complete,
     job_selector,
     more_rounds,
     suspend,
+    uids_of,
 )
-from tests.released.releases import RELEASES, SINCE_0_2
+from tests.released.releases import LATEST
 from tests.support.kubectl import RESOURCE, command, committed
-from tests.support.runs import FEDJOB
+from tests.support.runs import FEDJOB, fedjob, manifest, write_manifest
 
-OLDER = [pytest.param(release, marks=pytest.mark.huge) for release in RELEASES[:-1]]
+COUNTER = """\
+import time
+import numpy as np
+from fedjob_client import script
+
+model, passes = {"w": np.zeros(1, "float32")}, []
+for epoch in script.rounds(model, keep=[passes]):
+    time.sleep(0.5)
+    passes.append(1)
+    model["w"][:] = len(passes)
+    epoch.report(num_examples=1)
+"""
+PLAIN = {"clients": 2, "strategy": {"name": "FedAdam"}, "objective": None}
+SPECS = {"plain": PLAIN, "masked": PLAIN | {"clients": 3, "privacy": {"secureAggregation": {}}}}
+
+
+@pytest.fixture
+def released(cluster, installation):
+    """The last release, installed in place of today's chart."""
+    tag = LATEST.commit[:8]
+    command("make", "images", f"TAG={tag}", cwd=LATEST.checkout(), seconds=1800)
+    for image in images(tag).values():
+        load(cluster, image)
+    installation.uninstall()
+    try:
+        Installation(images=images(tag), chart=LATEST.checkout() / "charts/fedjob").install()
+        yield LATEST.programs() / "fedjob"
+    finally:
+        installation.install()
+
+
+def steps_of_doctor(kubectl, folder):
+    answer = json.loads(fedjob("doctor", "-n", kubectl.namespace, "-o", "json", cwd=folder).stdout)
+    (remedy,) = [check["remedy"] for check in answer if check["check"] == "upgrade"]
+    start = f"Job {kubectl.namespace}/"
+    return dict(line.strip().removeprefix(start).split(": ", 1) for line in remedy.splitlines() if start in line)
+
+
+def finish(kubectl, name, more):
+    rounds = committed(kubectl.status(name)) + more
+    kubectl.patch(RESOURCE, name, {"spec": {"suspend": False, "rounds": rounds}})
+    return kubectl.wait_for_job(name, is_complete, "Complete", JOB_SECONDS)
 
 
 @pytest.mark.timeout(2400, func_only=True)
-@pytest.mark.parametrize("release", [*OLDER, RELEASES[-1]], ids=str)
-def test_an_upgrade_loses_neither_a_running_nor_a_finished_job(release, cluster, kubectl, installation, tmp_path):
-    def complete(name):
-        return kubectl.wait_for_job(name, is_complete, "Complete", 2 * JOB_SECONDS)["model"]["digest"]
-
-    tag = release.commit[:8]
-    command(
-        "make",
-        "images",
-        f"TAG={tag}",
-        cwd=release.checkout(),
-        seconds=1800,
-    )
-    for image in images(tag).values():
-        load(cluster, image)
-    spec = {"clients": 2, "strategy": {"name": "FedAdam"}, "training": LONG_TRAINING}
-    if release in SINCE_0_2:  # its pods have certificates and keys of the release
-        spec |= {"clients": 3, "privacy": {"secureAggregation": {}}}
-    installation.uninstall()
-    try:
-        Installation(images=images(tag), chart=release.checkout() / "charts/fedjob").install()
-        kubectl.apply(digits("finished", rounds=2, clients=2))
-        finished = complete("finished")
-        kubectl.apply(digits("running", rounds=MANY_ROUNDS, **spec))
-        more_rounds(kubectl, "running")
-    finally:
+def test_an_upgrade_loses_no_job(released, kubectl, installation, tmp_path):
+    def upgrade():
         installation.install()
-    installation.kubectl("rollout", "status", "deployment/fedjob-operator")
-    more_rounds(kubectl, "running")
+        installation.kubectl("rollout", "status", "deployment/fedjob-operator")
 
-    # Today's operator now has to start the release's images itself: first beside its running pods, then all.
-    kubectl("delete", "pod", "running-client-0-0")
-    more_rounds(kubectl, "running")
-    status = suspend(kubectl, "running")
-    assert status["images"]["client"] == images(tag)["client"]
-    rounds = committed(status) + 3
-    kubectl.patch(RESOURCE, "running", {"spec": {"suspend": False, "rounds": rounds}})
-    kubectl.apply(digits("undisturbed", rounds=rounds, **spec))
-    assert complete("running") == complete("undisturbed")
+    def is_held(status):
+        return status.get("reason") == "OtherRelease"
 
-    kubectl("delete", "pods", "-l", job_selector("finished"))
-    for number, program in enumerate((FEDJOB, release.programs() / "fedjob")):
-        file = tmp_path / f"{number}.safetensors"
-        command(program, "model", "pull", "finished", "-n", kubectl.namespace, "--file", file, seconds=JOB_SECONDS)
-        assert sha256_of(file) == finished
+    def has_moved(status):
+        return status["images"]["client"] == installation.images["client"]
+
+    wait = partial(kubectl.wait_for_job, seconds=JOB_SECONDS)
+    kubectl.apply(digits("finished", rounds=2, clients=2))
+    finished = wait("finished", is_complete, "Complete")["model"]["digest"]
+    for name, spec in SPECS.items():
+        kubectl.apply(digits(name, rounds=MANY_ROUNDS, **spec))
+    (tmp_path / "counter.py").write_text(COUNTER)
+    own = {"model": {"name": "own"}, "evaluation": {"modes": []}, "clientState": {"persistent": False}}
+    groups = [{"name": "clients", "replicas": 1, "trainer": "counter.py"}]
+    file = write_manifest(tmp_path, manifest("counter", rounds=MANY_ROUNDS, clientGroups=groups, **own))
+    command(released, "submit", file, "-n", kubectl.namespace, cwd=tmp_path)
+    for name in (*SPECS, "counter"):
+        more_rounds(kubectl, name)
+    counter_pods = uids_of(kubectl, job_selector("counter"))
+
+    steps = steps_of_doctor(kubectl, tmp_path)
+    assert steps.keys() == {"masked", "counter"}
+    assert steps["masked"].startswith("suspend it")
+    assert steps["counter"].startswith("let it finish")
+
+    # An administrator who has not asked the doctor.
+    upgrade()
+    wait("plain", has_moved, "the new images")
+    more_rounds(kubectl, "plain")
+    assert "helm rollback" in wait("counter", is_held, "the hold")["message"]
+    masked = wait("masked", lambda status: is_held(status) or has_moved(status), "a move, or a hold under a seal")
+    suspend(kubectl, "plain")
+    if has_moved(masked):
+        more_rounds(kubectl, "masked")
+        suspend(kubectl, "masked")
+
+    command("helm", "rollback", installation.release, "-n", installation.namespace, "--wait", seconds=JOB_SECONDS)
+    more_rounds(kubectl, "counter")
+    assert uids_of(kubectl, job_selector("counter")) == counter_pods
+    counted = committed(finish(kubectl, "counter", 6))
+    if is_held(masked):
+        more_rounds(kubectl, "masked")
+        suspend(kubectl, "masked")
+    assert steps_of_doctor(kubectl, tmp_path) == {}
+
+    upgrade()
+    for name, spec in SPECS.items():
+        status = finish(kubectl, name, 3)
+        kubectl.apply(digits(f"undisturbed-{name}", rounds=committed(status), **spec))
+        assert has_moved(status)
+        assert wait(f"undisturbed-{name}", is_complete, "Complete", seconds=4 * JOB_SECONDS)["model"] == status["model"]
+    for name in ("finished", "counter"):
+        file = tmp_path / f"{name}.safetensors"
+        command(FEDJOB, "model", "pull", name, "-n", kubectl.namespace, "--file", file, seconds=JOB_SECONDS)
+    assert sha256_of(tmp_path / "finished.safetensors") == finished
+    assert load_file(tmp_path / "counter.safetensors")["w"].tolist() == [counted]

@@ -14,7 +14,7 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob._cluster.client import ASK_ADMINISTRATOR, NO_PERMISSION, RESOURCE, UNREACHABLE, Cluster
+from fedjob._cluster.client import ASK_ADMINISTRATOR, NO_PERMISSION, RESOURCE, UNREACHABLE, Cluster, parse_job
 from fedjob._cluster.federation import named_federations, parse_federation
 from fedjob._cluster.operators import PART_OF_FEDJOB, deployments, find_operators, visible
 from fedjob._errors import EXIT_FAILED, FedjobError
@@ -22,6 +22,7 @@ from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS
 from fedjob_operator._api.federation_resource import FEDERATION_RESOURCE
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
+from fedjob_operator._core.lifecycle.upgrade import step_before_upgrade, why_held
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
@@ -140,6 +141,7 @@ def check_cluster(cluster: Cluster) -> list[Finding]:
         "GPUs": _gpus,
         "federations": _federations,
         "versions": _versions,
+        "upgrade": _upgrade,
     }
     return [version, *(_checked(name, check, cluster) for name, check in checks.items())]
 
@@ -413,3 +415,17 @@ def version_finding(jobs: list[Document]) -> Finding:
     named = shortened([f"job {name}: {message}" for name, (_, message) in mismatches.items()], 3, "; ")
     remedies = sorted({reason.remedy for reason, _ in mismatches.values()})
     return Finding(check="versions", found=named, remedy=" ".join(remedies))
+
+
+def _upgrade(cluster: Cluster) -> Finding:
+    """Name the jobs of another release that this one could not simply move, in all namespaces that the user sees."""
+    steps = []
+    for document in visible(cluster, JOBS).items:
+        job = parse_job(json.dumps(document))
+        is_held = job.status.reason == Reason.OTHER_RELEASE
+        if step := why_held(job) if is_held else step_before_upgrade(job):
+            steps.append(f"Job {job.metadata.namespace}/{job.metadata.name}: {step}.")
+    if not steps:
+        return Finding(check="upgrade", found=f"no job that you can list needs a step to run with fedjob {__version__}")
+    found = f"some jobs need a step before fedjob {__version__} can take them over"
+    return Finding(check="upgrade", found=found, remedy="\n     ".join(steps))

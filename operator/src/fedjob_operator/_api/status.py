@@ -681,6 +681,10 @@ class Images(Answer):
     """Image of the aggregator."""
     code: Text | None = Field(default=None, exclude_if=is_absent)
     """Image of the containers that fetch the code."""
+    protocol: Amount = 1
+    """The protocol that these images speak. An operator with another one replaces them, and the job's pods."""
+    earlier: tuple[Text, ...] | None = Field(default=None, max_length=64)
+    """The images that the job had before such upgrades."""
 
 
 class CodeStatus(Answer):

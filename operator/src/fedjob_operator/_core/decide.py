@@ -62,6 +62,7 @@ from fedjob_operator._core.lifecycle.finished import delete_updates, look_after,
 from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.lifecycle.reopening import follow_request, with_resume_hint
 from fedjob_operator._core.lifecycle.spec_record import with_schedule_warning, with_spec_record
+from fedjob_operator._core.lifecycle.upgrade import follow_upgrade
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
 from fedjob_operator._core.scheduling.giving_way import await_gpus, contending, with_trial
@@ -130,6 +131,8 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
     context = Context(job=job, seen=with_deleted_pods, now=now, platform=platform)
     if job.metadata.deletion_timestamp is not None:
         return Step(status=job.status)
+    if upgrading := follow_upgrade(context):
+        return upgrading
     if job.status.key_id != platform.key_id:
         return Step(status=job.status.model_copy(update={"key_id": platform.key_id}))
     # Pods whose credentials come from another operator's key cannot be called, and are replaced.

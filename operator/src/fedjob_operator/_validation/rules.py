@@ -58,7 +58,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
     ]
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)
-    strategies = None if _has_image(spec.aggregator.template, "aggregator") else STRATEGIES.keys()
+    strategies = None if has_image(spec.aggregator.template, "aggregator") else STRATEGIES.keys()
     problems += _unsupported(spec, strategies)
     problems += privacy_problems(spec)
     return problems
@@ -105,7 +105,7 @@ def _host_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             )
 
 
-def _has_image(template: Mapping[str, Any] | None, container: str) -> bool:
+def has_image(template: Mapping[str, Any] | None, container: str) -> bool:
     """Return whether a template sets the image of a container."""
     containers = entries(as_object(as_object(template).get("spec")).get("containers"))
     return any(item.get("name") == container and isinstance(item.get("image"), str) for item in containers)

@@ -725,6 +725,12 @@ class Reason(StrEnum):
         "The training session was stopped by a request.",
         "Start another session: it continues with the last model.",
     )
+    OTHER_RELEASE = (
+        "OtherRelease",
+        "Another release began the job, and replacing its pods could lose something. They are left as they are.",
+        "Take the step in the message. Before an upgrade, `fedjob doctor` names such jobs.",
+        Trait.ACTIONABLE,
+    )
     PROTOCOL_MISMATCH = (
         "ProtocolMismatch",
         "A program is from another version of fedjob, with a different protocol.",

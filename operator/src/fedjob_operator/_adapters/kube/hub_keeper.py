@@ -7,6 +7,7 @@ an object's wanted content, and so shows when it is outdated.
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
@@ -17,6 +18,7 @@ from fedjob_operator._adapters.hub import call_peer, parse_view
 from fedjob_operator._adapters.kube.documents import (
     CLAIMS,
     FEDERATIONS,
+    JOBS,
     PODS,
     POLICIES,
     SECRETS,
@@ -36,10 +38,11 @@ from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_view import hub_held_up, hub_view
 from fedjob_operator._adapters.kube.pods import _is_quota
 from fedjob_operator._adapters.kube.requested_jobs import RequestedJobs
-from fedjob_operator._adapters.kube.store import MAX_PROBLEMS, _check_size
+from fedjob_operator._adapters.kube.store import MAX_PROBLEMS, _check_size, parse
 from fedjob_operator._api.common_metadata import refused_keys, with_metadata_advice
 from fedjob_operator._api.federation_resource import FEDERATION_LABEL, Federation, FederationStatus, HubReason
 from fedjob_operator._api.problems import problems_of
+from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, dump
 from fedjob_operator._build.hub import HubObjects, revision_of, updated
@@ -53,6 +56,7 @@ from fedjob_operator._core.federation.hub import (
     status_of,
     with_conditions,
 )
+from fedjob_operator._core.lifecycle.upgrade import has_aggregator, why_held
 from fedjob_operator._core.state.observed import PodView
 from fedjob_operator._ports import CallError, UnreadableJobError
 from fedjob_protocol._codes.errors import FedJobError, shortened
@@ -163,6 +167,7 @@ class HubKeeper:
     async def _change_pod(self, step: HubStep | None, pod: Document | None, objects: HubObjects) -> None:
         if step not in (HubStep.CREATE_POD, HubStep.DELETE_POD):
             return
+        await self._check_held_jobs()
         wanted = objects.pod_with(await settings_in(self._api, self._namespace, self.settings))
         # A dry run first, so that a working hub is not deleted for a pod that the cluster would refuse.
         try:
@@ -175,6 +180,16 @@ class HubKeeper:
             await self._api.delete(PODS, self._namespace, name_of(pod), uid=uid_of(pod), grace_seconds=GRACE_SECONDS)
         else:
             await self._api.create(PODS, self._namespace, wanted)
+
+    async def _check_held_jobs(self) -> None:
+        """Refuse a new hub while a job needs its own release back, which could not read a migrated folder."""
+        for document in await self._api.list(JOBS, self._namespace):
+            with suppress(UnreadableJobError):
+                job = parse(document)
+                is_held = why_held(job) and not has_aggregator(job, self.settings.aggregator.image)
+                if is_held and federation_of(job.spec) == self.key.name:
+                    message = f"the hub is left as it is until job {job.metadata.name} has moved; see its status"
+                    raise _RefusedError(Reason.OTHER_RELEASE, message)
 
     async def _prepare(self, objects: HubObjects, *, is_urgent: bool) -> None:
         """Put claim, Secret, NetworkPolicy and Service in place. Unless that is urgent, a recent check is enough."""

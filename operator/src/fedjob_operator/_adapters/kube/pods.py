@@ -179,7 +179,8 @@ class KubePods:
             template = as_object(spec.get("template"))
             has_other_key = label(template, KEY_LABEL) != (job.status.key_id or "")
             has_other_model = label(template, EXTENDED_LABEL) != label(wanted["spec"]["template"], EXTENDED_LABEL)
-            if has_other_key or has_other_model:
+            images = {item["spec"]["containers"][0]["image"] for item in (template, wanted["spec"]["template"])}
+            if has_other_key or has_other_model or len(images) > 1:  # the aggregator refuses another release
                 template = wanted["spec"]["template"]
             common = ObjectMetadata.of_job(job, self.settings)
             template = common.renewed_in(template, wanted["spec"]["template"])

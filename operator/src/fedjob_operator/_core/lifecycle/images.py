@@ -1,4 +1,4 @@
-"""Choose the default images of a job. The status keeps them, so an upgrade of the chart changes no running job."""
+"""Choose the default images of a job. The status keeps them, so only an upgrade to another protocol changes them."""
 
 from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.resolve import built_in_model
@@ -6,6 +6,7 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import Images
 from fedjob_operator._api.workload import rules_of
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION
 
 
 def images_of(spec: FederatedJobSpec, defaults: Images, settings: JobSettings) -> Images:
@@ -13,7 +14,7 @@ def images_of(spec: FederatedJobSpec, defaults: Images, settings: JobSettings) -
     code = spec.code
     # The operator never sees code from Git, so that gets the image with the most libraries.
     needs_torch = (code is not None and (code.torch or code.git is not None)) or rules_of(spec).uses_torch
-    update: dict[str, str | None] = {}
+    update: dict[str, object] = {"protocol": PROTOCOL_VERSION}
     if needs_torch and settings.client_torch:
         update["client_torch"] = settings.client_torch.image
         update["client_torch_cpu"] = settings.client_torch_cpu.image if settings.client_torch_cpu else None
