@@ -30,6 +30,7 @@ from fedjob_operator._core.state.observed import (
 )
 from fedjob_operator._observations import Observations
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import PROTOCOL_VERSION
 from fedjob_protocol._messages.client_api import ClientInfo, EvaluationState, EvaluationView, ModelOrigin
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.round_states import DURABLE, RoundState
@@ -52,7 +53,7 @@ UID = "0000-uid"
 BOOT = "boot-a"
 XXH3 = "xxh3-128:" + "0" * 32
 CLUSTER = Platform(
-    images=Images(client="client:1", aggregator="aggregator:1"),
+    images=Images(client="client:1", aggregator="aggregator:1", protocol=PROTOCOL_VERSION),
     looks_after_finished=True,
     kept_pods=3,
 )

@@ -20,7 +20,7 @@ from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
 from fedjob._engine.plan import Plan
 from fedjob._engine.preloading import preload
-from fedjob._engine.preparation import check_resumed, created, resumed, with_certificate
+from fedjob._engine.preparation import check_resumed, created, resumed, with_begun_values, with_certificate
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
 from fedjob._engine.working_folders import with_own_folders, working_folders
@@ -66,6 +66,8 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
         raise UsageError(f"the sites of {federation} reach this job through their hub; remove {option('--listen')}")
     if plan.include and not federation:
         raise UsageError(f"{option('--include')} adds files for the sites of a federation, but the job has none")
+    if plan.resume:
+        job = with_begun_values(job, choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs))
     if federation and plan.resume:
         from fedjob._engine.federation import kept_link  # noqa: PLC0415 - only for a federation
         from fedjob._federation.folder import find_folder  # noqa: PLC0415 - only for a federation

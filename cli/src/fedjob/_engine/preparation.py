@@ -14,6 +14,7 @@ from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
 from fedjob_operator._adapters.local import JobFile
+from fedjob_operator._api.migration import as_begun
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, has_ended
@@ -64,6 +65,14 @@ def created(wanted: FederatedJob, folder: RunFolder, home: Path, code: Path | No
     )
     fresh = wanted.model_copy(update={"metadata": metadata, "status": FederatedJobStatus()})
     return JobFile(folder.job_file).create(fresh)
+
+
+def with_begun_values(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
+    """Return the manifest of a resumed run with the defaults of the release that began it."""
+    stored = folder.load()
+    if stored.status.accepted_by:
+        return wanted
+    return wanted.model_copy(update={"spec": as_begun(wanted.spec, stored.spec)})
 
 
 def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:

@@ -19,7 +19,7 @@ from fedjob._engine.listening import open_listening
 from fedjob._engine.packing import packed, packed_like
 from fedjob._engine.plan import Plan
 from fedjob._engine.preloading import preload
-from fedjob._engine.preparation import check_resumed, created, resumed
+from fedjob._engine.preparation import check_resumed, created, resumed, with_begun_values
 from fedjob._engine.runner import Runner
 from fedjob._engine.working_folders import working_folders
 from fedjob._errors import FedjobError, ManifestError, ProgramError, UsageError, file_errors
@@ -219,6 +219,8 @@ class _AppRun:
 
     def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:
         job = check_document(document_of(self._project["name"], spec), overrides)
+        if self._folder.job_file.exists():
+            job = with_begun_values(job, self._folder)
         problems = [Problem(field, "the ServerApp of this run decides that") for field in replacing_server(overrides)]
         problems += problems_here(job)
         if problems:

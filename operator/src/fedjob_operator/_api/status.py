@@ -766,6 +766,8 @@ class FederatedJobStatus(Answer):
     """The last 5 pods that Kubernetes has stopped or refused, oldest first."""
     pod_tallies: tuple[PodTally, ...] | None = Field(default=None, max_length=MAX_CLIENTS + 8, exclude_if=is_absent)
     """Counts of failures for programs that have lost pods to the cluster, or have recovered from failures."""
+    accepted_by: Text | None = None
+    """The release whose defaults the job has; absent for releases up to 0.5."""
     accepted_spec: _SpecRecord | None = Field(default=None, exclude_if=is_absent)
     """On a cluster: the spec that the operator has accepted, with the allowed changes since then, as JSON text. Pods,
     reports and model cards follow it; other edits of `spec` have no effect."""

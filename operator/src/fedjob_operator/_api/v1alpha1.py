@@ -7,6 +7,7 @@ from pydantic import Field
 from typing_extensions import override
 
 from fedjob_operator._api.accepted_spec import spec_if_reopened, spec_in_effect
+from fedjob_operator._api.migration import as_begun, migrate
 from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
 from fedjob_operator._api.status import (
     FederatedJobStatus,
@@ -139,8 +140,12 @@ class FederatedJob(Message):
             pydantic.ValidationError: A field is unknown, missing, of a wrong type or out of bounds.
         """
         job = cls.model_validate(document, by_alias=True, by_name=False)
+        is_of_format_1 = bool(job.status.layout or job.status.volume) and job.status.accepted_by is None
         if job.status.accepted_spec is None:
-            return job
+            return job.model_copy(update={"spec": migrate(job.spec)}) if is_of_format_1 else job
+        if is_of_format_1:
+            stored = FederatedJobSpec.model_validate_json(job.status.accepted_spec)
+            job = job.model_copy(update={"spec": as_begun(job.spec, stored)})
         spec, ignored_edits = spec_in_effect(
             job.status.accepted_spec,
             job.spec,

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pydantic import Field
 
+from fedjob_operator._api.migration import as_begun, migrate
 from fedjob_operator._api.resolve import sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import CodeStatus, ColumnsStatus, KeptVolume, LayoutEntry
@@ -48,6 +49,8 @@ class VolumeRecord(Answer):
     claim_uid: str = ""
     """Unique id of the claim when this was written. If the claim has another one, it was restored from a backup."""
     spec: FederatedJobSpec | None = None
+    accepted_by: str | None = None
+    """The release whose defaults `spec` has; ``None`` for releases up to 0.5."""
     layout: tuple[LayoutEntry, ...] = ()
     """The range of client indices of each client group, which a continuing job has to keep."""
     columns: ColumnsStatus | None = None
@@ -62,6 +65,10 @@ class VolumeRecord(Answer):
     """Digest of ``spec.privacy``. It is set only if the spec is too large to be recorded."""
     sites: tuple[Label, ...] | None = Field(default_factory=_default_sites, exclude_if=is_absent)
     """The job's sites in its federation. They are recorded since sites may join or leave that afterwards."""
+
+    def continuing(self, spec: FederatedJobSpec) -> FederatedJobSpec:
+        """Return the spec with which a new job goes on: it has the defaults with which the rounds began."""
+        return as_begun(spec, self.spec) if self.spec and self.accepted_by is None else spec
 
     def text(self) -> str:
         """Return the annotation; without the spec, if that makes it too large."""
@@ -91,7 +98,12 @@ def record_of(claim: Document) -> VolumeRecord | None:
         ValueError: The record cannot be read.
     """
     if text := annotation(claim, RECORD_ANNOTATION):
-        return VolumeRecord.model_validate(json.loads(text))
+        record = VolumeRecord.model_validate(json.loads(text))
+        return (
+            record.model_copy(update={"spec": migrate(record.spec)})
+            if record.spec and not record.accepted_by
+            else record
+        )
     metadata = claim["metadata"]
     labels = as_object(metadata.get("labels"))
     # A job has at most 7 aggregators (spec.aggregator.replicas), with the indices 0 to 6.

@@ -31,7 +31,7 @@ def mismatch(job: FederatedJob, claim: Document, record: VolumeRecord) -> str | 
         command = f"kubectl annotate pvc {name} -n {record.namespace} {VOUCHED_ANNOTATION}={job.metadata.name}"
         return f"claim {name} does not record its spec; if this job has the same one, run `{command}`"
     old_spec = _with_free_fields(record.spec, job.spec)
-    if problems := immutable_changes(old_spec, job.spec, layout=record.layout):
+    if problems := immutable_changes(old_spec, record.continuing(job.spec), layout=record.layout):
         return f"claim {name} is from a job with another spec: {shortened(problems, most=3, separator='; ')}"
     return None
 

@@ -85,7 +85,9 @@ class Ready(Message):
     examples: dict[ClientIndex, Examples] = Field(min_length=1, max_length=10_000)
     """The number of examples of each client whose data are in the input."""
     names: tuple[Annotated[Line, Field(max_length=MAX_METRIC_NAME)], ...] = Field(default=(), max_length=MAX_METRICS)
-    """The names of an evaluation's metrics besides the usual ones, or the fingerprints of an update's code."""
+    """The names of an evaluation's metrics besides the usual ones."""
+    code: tuple[Annotated[Line, Field(max_length=MAX_METRIC_NAME)], ...] = Field(default=(), max_length=MAX_METRICS)
+    """The fingerprints of the user's code that has made an update."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     identity: Identity
     key: Bytes32

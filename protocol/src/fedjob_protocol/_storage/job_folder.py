@@ -30,8 +30,8 @@ from fedjob_protocol.aggregator_api import (
 )
 from fedjob_protocol.wire import Message
 
-FORMAT: Final = 1
-"""The newest format that this version reads; `docs/reference/upgrading.md` lists all."""
+FORMAT: Final = 2
+"""The format that this version writes. The files of format 1 are valid in it, so only the number is raised."""
 MANIFEST_FILE: Final = "manifest.json"
 LOCK_FILE: Final = ".lock"
 LOCK_SECONDS: Final = 10.0

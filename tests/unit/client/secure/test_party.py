@@ -250,7 +250,7 @@ def test_sites_compare_signed_code_and_still_share_a_sum_with_one_that_signs_non
     reports = {at: TrainingReport(trainer_fingerprint=f"{0:08}:{code:032}") for at, code in {0: 1, 1: 1, 3: 2}.items()}
     roster = roster_of(parties, inputs={at: an_input(at, reports={at: report}) for at, report in reports.items()})
     with pytest.raises(RefusedError, match="signature of party 3"):
-        parties[0].accept(FIRST, changed(roster, names=roster[0].names))
+        parties[0].accept(FIRST, changed(roster, code=roster[0].code))
     assert total_of(parties, roster) == [1111, -4]
-    expected = {"same": ["site-0", "site-1"], "unknown": ["site-2"], "other": ["site-3"]}
+    expected = {"same": ["site-0", "site-1"], "other": ["site-2", "site-3"]}
     assert parties[0].accept(FIRST, roster).code == expected

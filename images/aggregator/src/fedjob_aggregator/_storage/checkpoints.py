@@ -34,6 +34,7 @@ from fedjob_protocol._numerics.halves import Halves, halves_among
 from fedjob_protocol._numerics.tensor_description import statistics_among
 from fedjob_protocol._numerics.tensors import TensorSchema, header_bytes
 from fedjob_protocol._storage.job_folder import (
+    FORMAT,
     LOCK_FILE,
     LOCK_SECONDS,
     MANIFEST_FILE,
@@ -322,7 +323,7 @@ class CheckpointStore:
             self._prune()
 
     def _update_manifest(self, **changes: Any) -> None:
-        manifest = self.manifest.model_copy(update=changes)
+        manifest = self.manifest.model_copy(update={**changes, "format": FORMAT})
         self._disk.write_new(self._manifest_file, [with_checksum(manifest.model_dump_json(by_alias=True).encode())])
         self.manifest = manifest
 

@@ -62,10 +62,12 @@ def join(
 
     from fedjob_client._federation.joining import join_federation
     from fedjob_client._federation.loop import run_agent
+    from fedjob_client._federation.migration import migrate
     from fedjob_client._federation.page.running import serving_steward
 
     with _reporting(options.log_level):
         folder = where.find()
+        migrate(folder)
         has_used_invitation, published_offer = join_federation(folder, invitation, draft, options, has_consent=yes)
         if no_start:
             say(f"Start the agent with `{folder.command('join')}`, or see `{folder.command('service')}`.")

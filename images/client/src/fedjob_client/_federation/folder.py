@@ -34,7 +34,7 @@ from fedjob_protocol.wire import WORD_PATTERN, Answer
 
 __all__ = ["AgentFolder", "Enrolment", "KeyTrust", "read_record", "reporting_write_errors", "write_record"]
 
-FORMAT: Final = 1
+FORMAT: Final = 2
 LOCK_SECONDS: Final = 30.0
 RESERVE_BYTES: Final = 256 << 20
 """Free space that files from the hub never take; on a small disk, a tenth of it."""
@@ -202,7 +202,7 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
     try:
         content = retry_while_busy(file.read_bytes)
         stored_format = json.loads(content).get("format", FORMAT)
-        if stored_format != FORMAT:
+        if stored_format not in range(1, FORMAT + 1):
             raise SettingsError(
                 f"{file} has format {quote(stored_format)}, but this version reads {FORMAT}; upgrade fedjob"
             )

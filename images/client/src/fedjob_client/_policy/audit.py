@@ -72,7 +72,7 @@ class Entry(BaseModel):
     privacy: Proof | None = None
     """The protection of those bytes. Secure aggregation gives ``masked``, the number of ``parties``, the ``listed``
     sites whose signatures were verified, and the ``seal``, a digest of the sum's parties and inputs. Its ``code`` sorts
-    the sites by their code's fingerprint into ``same``, ``other`` and ``unknown``. Differential privacy gives the
+    the sites by their code's fingerprint into ``same`` and ``other``. Differential privacy gives the
     ``unit``, the job's ``epsilon`` and ``delta`` so far, and the dataset's totals ``site_epsilon`` and
     ``site_delta``."""
     error: str | None = None

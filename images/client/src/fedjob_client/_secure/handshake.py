@@ -73,14 +73,12 @@ class Handshake:
         await self.worker.run(self.job.party.folder.delete_update)
 
     def _warn_of_code(self, sites_by_verdict: dict[str, list[str]]) -> None:
-        """Warn once if the site's peers have signed ``other`` code than this site, or none (``unknown``)."""
+        """Warn once if the site's peers have signed ``other`` code than this site."""
         if not sites_by_verdict or sites_by_verdict == self._compared_code:
             return
         self._compared_code = sites_by_verdict
         if others := ", ".join(sites_by_verdict.get("other", ())):
             _log.warning("the trainer's or algorithm's code at %s differs from this site's; agree on one", others)
-        if unknown := ", ".join(sites_by_verdict.get("unknown", ())):
-            _log.warning("the code at %s is not signed, so it is not compared; ask them to upgrade", unknown)
 
     async def _step(self, name: SumName, step: Callable[[], Session]) -> Session | PartyView:
         """Return the session after a step of the party, or the view with its refusal."""

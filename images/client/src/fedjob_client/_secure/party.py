@@ -50,7 +50,7 @@ class Session:
     peers: list[str] = field(default_factory=list)
     """Names of the parties that the site's rule lists, and that are in the roster."""
     code: dict[str, list[str]] = field(default_factory=dict)
-    """The listed sites, by whether they run the ``same`` code as this one, ``other`` code, or ``unknown`` code."""
+    """The listed sites, by whether they run the ``same`` code as this one or ``other`` code."""
     file: MaskedFile | None = None
     """Takes the place of `masked` for a large update, once there is a roster."""
 
@@ -102,8 +102,8 @@ class Party:
             attempt=name.attempt,
             party=self._index,
             examples=dict(party_input.examples),
-            # A statistic announces the names of its sums here, and an update the fingerprints of its code.
-            names=party_input.names or signed_code(party_input.reports.values()),
+            names=party_input.names,
+            code=signed_code(party_input.reports.values()),
             spending=party_input.spending,
             identity=self.identity.public,
             key=key.public_key().public_bytes_raw().hex(),

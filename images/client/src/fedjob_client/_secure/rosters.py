@@ -91,30 +91,20 @@ def needed_peers(rule: SecureRule | None) -> NeededPeers | None:
 
 
 def signed_code(reports: Iterable[TrainingReport]) -> tuple[str, ...]:
-    """Return the fingerprints of a party's code, as it signs them with an update.
-
-    They travel in `Ready.names`: parties of release 0.2.0 would refuse a new field, or a change in the digest of terms.
-    """
+    """Return the fingerprints of a party's code, as it signs them with an update."""
     fingerprints = {f"{part} {value}" for report in reports for part, value in report.code.items()}
     return tuple(sorted(fingerprints))
 
 
 def compare_code(roster: Sequence[Ready], own: Ready, rule: SecureRule) -> dict[str, list[str]]:
-    """Return the listed sites by the code that they have signed for an update: ``same``, ``other`` or ``unknown``."""
-    if not own.names:  # the job has only built-in code
+    """Return the listed sites by the code that they have signed for an update: ``same`` or ``other``."""
+    if not own.code:  # the job has only built-in code
         return {}
-    code_by_key = {entry.identity: entry.names for entry in roster}
+    code_by_key = {entry.identity: entry.code for entry in roster}
     sites: dict[str, list[str]] = {}
     for name, key in sorted(rule.parties.items()):
-        if key not in code_by_key:
-            continue
-        if code_by_key[key] == own.names:
-            verdict = "same"
-        elif code_by_key[key]:
-            verdict = "other"
-        else:
-            verdict = "unknown"
-        sites.setdefault(verdict, []).append(name)
+        if key in code_by_key:
+            sites.setdefault("same" if code_by_key[key] == own.code else "other", []).append(name)
     return sites
 
 

@@ -98,6 +98,7 @@ class Volumes:
             state_claims=_state_indices(volume, client_claims),
             namespace=self._key.namespace,
             spec=recorded_spec(job.spec),
+            accepted_by=status.accepted_by,
             layout=status.layout,
             columns=status.columns,
             code=status.code,

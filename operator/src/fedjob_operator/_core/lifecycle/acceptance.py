@@ -13,6 +13,7 @@ sites from the hub, the program that they connect to.
 from dataclasses import replace
 from typing import Final
 
+from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_title, layout, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -48,6 +49,7 @@ from fedjob_operator._validation.scripts import evaluator_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol.aggregator_api import AggregatorState
 
 MAX_COUNT: Final = 10**12
@@ -164,6 +166,8 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
         return job
     images = images_of(job.spec, platform.images, platform.jobs) if platform.images else None
     update: dict[str, object] = {"layout": status.layout or layout(job.spec), "images": status.images or images}
+    if not status.layout and status.volume is None:
+        update["accepted_by"] = __version__
     return job.model_copy(update={"status": status.model_copy(update=update)})
 
 
@@ -182,7 +186,9 @@ def check_pods(context: Context) -> Step | None:
         if failure := context.seen.failures.get(action.key):
             status = judged(context, creation_reason(failure), f"the pods cannot be checked: {failure.message}")
     elif check.record and status.volume is None:  # the check has taken over the volume of an earlier job
-        status = accepted(context).model_copy(update={"startup": None})  # the time in Pending does not count
+        spec = spec_record(check.record.continuing(context.spec))
+        # The time in Pending does not count.
+        status = accepted(context).model_copy(update={"startup": None, "accepted_spec": spec})
         return Step(status=with_record(status, check.record))
     elif check.problem is None:
         return None

@@ -41,7 +41,7 @@ def with_record(status: FederatedJobStatus, record: VolumeRecord) -> FederatedJo
     if federation and record.sites:
         status = with_sites(status, federation, record.sites)
     update = {"volume": record.volume, "layout": layout, "columns": record.columns, "clients": clients}
-    return status.model_copy(update={**update, "code": record.code})
+    return status.model_copy(update={**update, "code": record.code, "accepted_by": record.accepted_by})
 
 
 def replay(context: Context, volume: KeptVolume) -> Step:

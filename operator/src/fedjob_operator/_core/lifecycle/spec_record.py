@@ -26,7 +26,8 @@ _MAX_FIELDS: Final = 5
 def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the next status with the spec that is in effect. The write that accepts the job is the first with it."""
     is_on_cluster = context.platform.has_containers
-    if not is_on_cluster or not _is_spec_fixed(context, status):
+    has_new_record = status.accepted_spec != context.status.accepted_spec  # from a volume that the job continues
+    if not is_on_cluster or has_new_record or not _is_spec_fixed(context, status):
         return status
     record = spec_record(context.spec)
     if record != status.accepted_spec:
@@ -42,8 +43,7 @@ def _is_spec_fixed(context: Context, status: FederatedJobStatus) -> bool:
     if was_accepted_without_record:
         # An older operator has accepted the job. If an edit has broken it since, undoing that must still work.
         return spec_drift(context) is None
-    is_accepted_now = bool(status.layout)
-    return is_accepted_now or status.volume is not None  # taking over an earlier job's volume fixes the spec too
+    return bool(status.layout)
 
 
 def _with_edit_warning(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:

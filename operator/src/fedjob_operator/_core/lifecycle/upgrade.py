@@ -6,7 +6,10 @@ release can take it back. ``fedjob doctor`` asks the same rules before an upgrad
 
 from typing import Final
 
+from fedjob_operator._api.accepted_spec import spec_record
+from fedjob_operator._api.migration import migrate
 from fedjob_operator._api.resolve import is_secure, runs_own_code
+from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, training_end
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.images import images_of
@@ -45,7 +48,8 @@ def follow_upgrade(context: Context) -> Step | None:
     names = [name for name in before.model_dump().values() if isinstance(name, str)]
     earlier = tuple(sorted({*(before.earlier or ()), *names}))
     images = images_of(job.spec, platform.images, platform.jobs).model_copy(update={"earlier": earlier})
-    status = job.status.model_copy(update={"images": images})
+    record = job.status.accepted_spec and spec_record(_migrated(job))
+    status = job.status.model_copy(update={"images": images, "accepted_spec": record})
     return Step(status=status if is_finished(status) else describe(job, _restarted(context, status)))
 
 
@@ -107,7 +111,12 @@ def step_before_upgrade(job: FederatedJob) -> str | None:
 
 def why_refused(job: FederatedJob) -> str | None:
     """Return the refusal that a new job with this spec would get."""
-    return shortened(spec_problems(job.spec) or unsupported_on_cluster(job.spec), 3, "; ") or None
+    spec = _migrated(job)
+    return shortened(spec_problems(spec) or unsupported_on_cluster(spec), 3, "; ") or None
+
+
+def _migrated(job: FederatedJob) -> FederatedJobSpec:
+    return job.spec if job.status.accepted_by else migrate(job.spec)
 
 
 def _is_sealed(status: FederatedJobStatus) -> bool:

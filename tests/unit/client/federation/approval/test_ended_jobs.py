@@ -7,6 +7,7 @@ import pytest
 from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.approval.records import RECORD_FILE
 from fedjob_client._federation.jobs import SiteJobs
+from fedjob_client._federation.migration import migrate
 from fedjob_client._federation.received import received_by_agent
 from fedjob_client._federation.results import RECEIPT, fetch_results
 from fedjob_client._policy.mandate import state_name
@@ -83,6 +84,9 @@ async def test_a_record_of_0_3_0_loses_its_approval_also_if_the_job_was_back_alr
     del record["expired"], record["earlierRuns"]
     record["notice"]["state"] = state
     file.write_text(json.dumps(record))
+    site.folder.amend(format=1)
+    migrate(site.folder)
+    assert site.folder.enrolment().format == 2
     assert site.announce(an_analysis()) == ASKS_AGAIN
 
 

@@ -8,7 +8,6 @@ from itertools import count
 import pytest
 
 from fedjob_client._federation.approval import assessment, standing_review
-from fedjob_client._federation.approval.records import RECORD_FILE
 from fedjob_client._federation.approval.standing import StandingStore
 from fedjob_client._federation.approval.standing_limits import Limits
 from fedjob_client._federation.page.history import events
@@ -242,12 +241,6 @@ def test_a_damaged_or_copied_file_approves_nothing_and_can_be_revoked(site):
     for name in (file.stem, "copy"):
         site.review.reject(f"standing/{name}")
     assert site.review.standing_approvals() == ([], [])
-
-
-def test_an_older_version_does_not_take_a_covered_job_for_one_that_a_person_has_approved(site):
-    site.announce(stand(site), **STARTING)
-    record = json.loads((site.folder.job_folder(site.notice.uid) / RECORD_FILE).read_text())
-    assert (record["format"], [approval["byPerson"] for approval in record["approvals"]]) == (1, [False])
 
 
 def test_the_commands_give_list_show_and_revoke_it(site, typed):  # noqa: F811

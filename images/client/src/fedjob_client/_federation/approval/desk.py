@@ -56,7 +56,7 @@ class Desk:
             if old and old.notice.uid != notice.uid:  # another job has this folder, as on a disk that ignores case
                 return
             record = self._updated(old, notice)
-            if record.is_open and old and self._has_ended(old):
+            if record.is_open and old and not old.is_open:
                 record = self._updated(self._next_run(old), notice)
             if analysis is not None:
                 self._store.keep_analysis(record, analysis)
@@ -88,7 +88,7 @@ class Desk:
         """Return the site's answer, and the mandate if the job is approved and has not ended."""
         with self._store.changing(notice.uid) as old:
             record = self._updated(old, notice)
-            if record.is_open and old and not record.clash and self._has_ended(old):
+            if record.is_open and old and not record.clash and not old.is_open:
                 # Only `receive` reopens a job: this notice may be older than the stored end.
                 assessment = final_verdict(self._store, old)
             else:
@@ -164,13 +164,6 @@ class Desk:
             message=assessment.message[:MAX_MESSAGE],
             has_results=not record.clash and has_results(notice, self._store.results_folder(record)),
         )
-
-    def _has_ended(self, record: JobRecord) -> bool:
-        """Return whether a job's current run has ended.
-
-        Version 0.3.0 may have stored an ended job as open again. Then only its results show the end.
-        """
-        return not record.is_open or self._has_any_result(record)
 
     def _has_any_result(self, record: JobRecord) -> bool:
         return not record.clash and has_any_result(self._store.results_folder(record))

@@ -65,7 +65,7 @@ class Approval(Scope):
     at: AwareDatetime
     by_person: bool
     standing: str | None = Field(default=None, exclude_if=is_absent)
-    """The id of the standing approval that has covered the job. `by_person` is false, so older versions ask again."""
+    """The id of the standing approval that has covered the job."""
 
 
 class Reading(Scope):
