@@ -7,10 +7,8 @@ from fedjob_client.testing import simulate
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.rounds import census
 from fedjob_workloads._studies.site import withholding
 from fedjob_workloads._studies.site.strict_rules import StrictRules
-from fedjob_workloads._studies.survival import follow_up
 from fedjob_workloads._studies.table_one.samples import Samples
 from tests.integration.disclosure.patients import patients
 from tests.integration.disclosure.protection import VICTIM
@@ -226,27 +224,6 @@ def test_a_grid_that_is_too_fine_costs_only_the_curves_of_a_model_within_sites(t
     assert "no log-rank test: the steps of timeGrid have too few events at a site" in str(analysis.result.notes)
     assert "too few events: the survival curves" in str(sites.check("east", WITHIN_SITES, timeGrid=150))
     assert "timeGrid 150" in sites.ask("Surv(days, ill) ~ age", timeGrid=150).refusal
-
-
-def test_an_aggregator_that_cannot_leave_a_figure_out_is_refused(tmp_path, monkeypatch):
-    sites = StrictSites(tmp_path, ward_study(), is_masked=True)
-    take_census = census.Census.update
-    follow = follow_up.FollowUp.update
-    with monkeypatch.context() as earlier:
-        earlier.setattr(
-            census.Census,
-            "update",
-            lambda self, totals, weights: {**take_census(self, totals, weights), "levels": totals["levels"]},
-        )
-        with pytest.raises(Exception, match="aggregator cannot leave out; upgrade it"):
-            sites.ask("marker ~ 1", by="old", derived={"old": "age > 90"})
-    monkeypatch.setattr(
-        follow_up.FollowUp,
-        "update",
-        lambda self, memory, totals: follow(self, memory, {**totals, "small-group": np.sign(totals["small-group"])}),
-    )
-    with pytest.raises(Exception, match="timeGrid 150 amounts to exact times"):
-        sites.ask(WITHIN_SITES, timeGrid=150)
 
 
 def test_a_restarted_site_withholds_the_same(tmp_path):

@@ -241,6 +241,13 @@ def test_likely_totals_are_refused_until_the_footer_is_set(closing):
     assert (read(content, footer=len(closing)).rows, read(content, footer=0).rows) == (31, 31 + len(closing))
 
 
+@pytest.mark.parametrize("save", [as_csv, workbook])
+def test_subtotals_are_refused_but_not_a_patient_with_such_a_word(save):
+    with pytest.raises(DataError, match=r"Ward A total.* marks a row of totals"):
+        read(save([HEAD, *BODY[:10], ["Ward A total", *NUMBERS[:10].sum(0).tolist()], *BODY[10:]]))
+    assert read(save([HEAD, *BODY[:10], ["subtotal", 50, 70], *BODY[10:]])).rows == len(BODY) + 1
+
+
 @pytest.mark.parametrize("last", [["Max", *NUMBERS.max(0)], ["SD", 41, 70], ["P31", MEANS[0], 61.5], [None, 999, 999]])
 def test_an_odd_last_patient_stays(last):
     table = read(as_csv([HEAD, *BODY, last]))

@@ -1,4 +1,4 @@
-"""Codes, names and repeated rows draw the same warnings with a label and a formula, plain and masked."""
+"""Codes, names and repeated rows get the same findings with a label and a formula, plain and masked."""
 
 import re
 from types import SimpleNamespace
@@ -16,7 +16,7 @@ from fedjob_client.errors import ColumnError
 from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._survey.events import event_problems as event_doubts
+from fedjob_protocol._survey.events import event_problems
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._survey.rules import Sample, is_far
 from fedjob_protocol._tables.summary import Question, SurveyedSite
@@ -69,6 +69,8 @@ def surveyed(folder, tables, study=None, *, is_masked=False, model="logistic", l
     if not is_masked:
         return pool(answers(next_question(answers(Question()))), model)[0]
     survey, preparation = result_of(SurveyStatistic(model=model), Inquiry(question=Question(), is_masked=True), sites)
+    if survey.errors:
+        return survey
     question = Comparison().question_after(survey, preparation)
     more = result_of(Comparison(), Inquiry(question=question, is_masked=True), sites)
     return SimpleNamespace(**{kind: (*getattr(survey, kind), *getattr(more, kind)) for kind in more.__slots__})
@@ -79,23 +81,46 @@ def assert_warns(survey, *patterns):
     assert all(map(re.search, patterns, survey.warnings)), survey.warnings
 
 
+def assert_refuses(survey, *patterns):
+    assert len(survey.errors) == len(patterns), survey.errors
+    assert all(map(re.search, patterns, survey.errors)), survey.errors
+
+
 @MASKS
 @pytest.mark.parametrize("study", [None, Study(formula="ill ~ age + smoker + ward")], ids=["label", "formula"])
 class TestEveryEntrance:
     @pytest.mark.parametrize(
-        ("columns", "expected"),
+        ("columns", "expected", "declaration"),
         [
-            ({"age": np.where(ROW < 2, 888, 30 + ROW % 50)}, "'age' has a number such as.*recode"),
-            ({"smoker": 1 + ROW % 2}, "'smoker' seems to have the codes 0 and 1 at .*1 and 2 at .*recode"),
-            ({"smoker": np.where(ROW < 2, 1, 2)}, "'smoker' seems to have the codes"),
-            ({"ward": np.where(ROW % 2, "east", "central")}, "'ward' has .*central.*recode"),
-            ({"patient_id": ROW // 3}, "repeats.*cluster"),
+            (
+                {"age": np.where(ROW < 2, 888, 30 + ROW % 50)},
+                "'age' has a number such as.*recode",
+                {"recode": {"age": {"valid": [888]}}},
+            ),
+            (
+                {"smoker": 1 + ROW % 2},
+                "'smoker' seems to have the codes 0 and 1 at .*1 and 2 at .*recode",
+                {"recode": {"smoker": {"valid": [0, 1, 2]}}},
+            ),
+            (
+                {"smoker": np.where(ROW < 2, 1, 2)},
+                "'smoker' seems to have the codes",
+                {"recode": {"smoker": {"valid": [0, 1, 2]}}},
+            ),
+            ({"patient_id": ROW // 3}, "repeats.*group", {"group": "patient_id"}),
         ],
     )
-    def test_a_mistake_draws_one_warning(self, tmp_path, study, is_masked, columns, expected):
-        survey = surveyed(tmp_path, [patients(0), patients(1), patients(2, **columns)], study, is_masked=is_masked)
-        assert_warns(survey, expected)
-        assert ("s2" in survey.warnings[0], "888" in survey.warnings[0]) == (not is_masked, False)
+    def test_a_mistake_is_refused_until_declared(self, tmp_path, study, is_masked, columns, expected, declaration):
+        tables = [patients(0), patients(1), patients(2, **columns)]
+        model = {} if study else {"heldOut": 0.2}
+        survey = surveyed(tmp_path, tables, study, is_masked=is_masked, **model)
+        assert_refuses(survey, expected)
+        assert ("s2" in survey.errors[0], "888" in survey.errors[0]) == (not is_masked, False)
+        assert_refuses(surveyed(tmp_path, tables, study, is_masked=is_masked, **model, **declaration))
+
+    def test_another_word_draws_a_warning(self, tmp_path, study, is_masked):
+        tables = [patients(0), patients(1), patients(2, ward=np.where(ROW % 2, "east", "central"))]
+        assert_warns(surveyed(tmp_path, tables, study, is_masked=is_masked), "'ward' has .*central.*recode")
 
     def test_small_sites_and_a_column_that_names_the_site_draw_none(self, tmp_path, study, is_masked):
         tables = [patients(at, rows, ward=["abcd"[at] * 3] * rows) for at, rows in enumerate([120, 80, 9, 5])]
@@ -120,13 +145,24 @@ class TestEveryEntrance:
     [
         ({"ill": np.where(ROW < 6, 9, ROW % 2)}, {"model": "linear"}, ["'ill' has a number such as 9"]),
         ({"ill": ["Yes", "No", "Not known"] * 40}, {}, ["such as Unknown"]),
-        ({"ill": ["case", "control"] * 60}, {"positive": None, "classes": ["case", "control"]}, ["'control' counts"]),
+        ({"ill": ["case", "control"] * 60}, {"positive": None, "classes": ["case", "control"]}, ["'control' would"]),
+    ],
+)
+def test_a_doubtful_label_is_refused(tmp_path, is_masked, columns, settings, expected):
+    tables = [patients(at, **columns) for at in range(2)]
+    assert_refuses(surveyed(tmp_path, tables, is_masked=is_masked, **settings), *expected)
+
+
+@MASKS
+@pytest.mark.parametrize(
+    ("columns", "settings", "expected"),
+    [
         ({"age": np.where(ROW % 5, ROW, np.nan)}, {}, ["the missing values in 'age' are filled"]),
         ({"age": np.where(ROW % 5, ROW, np.nan)}, {"missing": "Drop"}, []),
         ({"age": np.where(ROW % 40, ROW, np.nan)}, {}, []),
     ],
 )
-def test_a_label_is_warned_of_what_all_sites_share(tmp_path, is_masked, columns, settings, expected):
+def test_many_filled_gaps_draw_a_warning(tmp_path, is_masked, columns, settings, expected):
     tables = [patients(at, **columns) for at in range(2)]
     assert_warns(surveyed(tmp_path, tables, is_masked=is_masked, **settings), *expected)
 
@@ -135,11 +171,11 @@ def test_a_label_is_warned_of_what_all_sites_share(tmp_path, is_masked, columns,
 def test_another_word_for_the_event_is_noticed(tmp_path, is_masked):
     tables = [patients(at, ill=[word, "well"] * 60) for at, word in enumerate(["sick", "sick", "unwell"])]
     survey = surveyed(tmp_path, tables, is_masked=is_masked, positive=["sick"])
-    assert_warns(survey, "no row counts as the event", "few or no rows")
+    assert_refuses(survey, "no row counts as the event")
 
 
 @pytest.mark.parametrize(
-    ("settings", "warns"),
+    ("settings", "is_refused"),
     [
         ({"formula": "ill ~ age + cluster(patient_id)"}, False),
         ({"formula": "ill ~ age", "subset": "begin == 0"}, False),
@@ -148,9 +184,9 @@ def test_another_word_for_the_event_is_noticed(tmp_path, is_masked):
         ({"formula": "Surv(until, last) ~ age"}, True),
     ],
 )
-def test_patients_may_repeat_if_the_model_allows_for_it(tmp_path, settings, warns):
+def test_patients_may_repeat_if_the_model_allows_for_it(tmp_path, settings, is_refused):
     table = patients(0, patient_id=ROW // 3, begin=ROW % 3, until=ROW % 3 + 1, last=1 + (ROW % 6 == 2))
-    assert_warns(surveyed(tmp_path, [table], Study(**settings)), *["'patient_id' repeats"] * warns)
+    assert_refuses(surveyed(tmp_path, [table], Study(**settings)), *["'patient_id' repeats"] * is_refused)
 
 
 @MASKS
@@ -231,5 +267,5 @@ def test_samples_of_one_population_rarely_stand_out():
     ],
 )
 def test_an_event_is_doubted_unless_words_or_the_user_settle_it(name, event, other, warns):
-    assert any(event_doubts(name, [event], [other], is_stated=False)) == warns
-    assert not any(event_doubts(name, [event], [other], is_stated=True))
+    assert any(event_problems(name, [event], [other], is_stated=False)) == warns
+    assert not any(event_problems(name, [event], [other], is_stated=True))

@@ -38,7 +38,7 @@ def sites(monkeypatch):
 def test_a_new_family_is_fitted_and_trained_to_the_estimates_of_statsmodels(sites):
     age, wait = (np.concatenate([site[name] for site in sites]) for name in ("age", "wait"))
     family = sm.families.Gamma(sm.families.links.Log())
-    pooled = sm.GLM(wait, sm.add_constant(age, prepend=False), family).fit(method="newton", scale=1.0)
+    pooled = sm.GLM(wait, sm.add_constant(age, prepend=False), family).fit(method="newton", scale=1.0, cov_type="HC0")
     job = {"model": "waits", "parameters": {"heldOut": 0}}
     fitted = simulate(Newton(), sites, **job).state
     assert fitted.fit.degrees_of_freedom is None

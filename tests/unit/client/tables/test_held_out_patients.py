@@ -1,4 +1,4 @@
-"""Tables hold out whole patients, obey a given split, and warn of what would make metrics too good."""
+"""Tables hold out whole patients, obey a given split, and refuse what would make metrics too good."""
 
 from collections import defaultdict
 
@@ -61,15 +61,15 @@ def test_ids_are_the_same_in_another_export(tmp_path):
 
 
 @pytest.mark.parametrize("ignore", [[], ["patient_id", "split"]])
-def test_columns_that_are_not_named_draw_warnings(tmp_path, ignore):
-    warnings = "\n".join(surveyed(table(tmp_path, visits(split=SIDES), ignore=ignore)).warnings)
-    assert "held-out metrics too good; name it in data.parameters.group" in warnings
-    assert "name it in data.parameters.split" in warnings
+def test_columns_that_are_not_named_are_refused(tmp_path, ignore):
+    errors = "\n".join(surveyed(table(tmp_path, visits(split=SIDES), ignore=ignore)).errors)
+    assert "both trained on and held out; name it in data.parameters.group" in errors
+    assert ("name it in data.parameters.split" in errors) == (not ignore)
     site = table(tmp_path, visits(split=SIDES), ignore=ignore, group="patient_id", split="split")
     assert site.test.numbers.tolist() == [*range(270, 360)]
     assert "split" not in {column.key for column in site.features}
-    (warning,) = surveyed(site).warnings
-    assert "cluster()" in warning
+    survey = surveyed(site)
+    assert survey.errors == survey.warnings == ()
 
 
 def test_test_rows_beside_validation_rows_are_left_out(tmp_path):

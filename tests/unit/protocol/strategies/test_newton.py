@@ -145,7 +145,8 @@ def test_counts_have_the_rate_ratios_of_statsmodels(rate, noise):
     visits = random.poisson(rate * np.exp(ages / 30 + noise * random.normal(size=ages.shape)))
     sites = [{"age": age, "visits": count} for age, count in zip(ages, visits, strict=True)]
     fit = simulate(Newton(), sites, model="poisson", parameters={"heldOut": 0}, rounds=40).state.fit
-    pooled = sm.GLM(visits.ravel(), sm.add_constant(ages.ravel(), prepend=False), sm.families.Poisson()).fit(tol=1e-12)
+    model = sm.GLM(visits.ravel(), sm.add_constant(ages.ravel(), prepend=False), sm.families.Poisson())
+    pooled = model.fit(tol=1e-12, cov_type="HC0")
     found = np.array([(item.estimate, item.standard_error) for item in fit.estimates])
     assert found == pytest.approx(np.c_[pooled.params, pooled.bse], rel=1e-6)
-    assert ("too narrow" in (fit.doubt or "")) == bool(noise)
+    assert (fit.is_robust, fit.doubt) == (True, None)

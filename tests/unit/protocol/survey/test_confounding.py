@@ -9,6 +9,7 @@ from fedjob_client._checks.rehearsal import survey_here
 from fedjob_protocol._survey.confounding import confounded
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import State
+from fedjob_protocol.strategies._newton import sums_of
 from tests.support.cohorts import trainers
 
 MODELS = ["linear", "logistic", "poisson"]
@@ -25,7 +26,7 @@ def trial(model, treated, seed=0, rows=(300, 300, 300)):
             1 * (random.logistic(size=size) < risk),
             random.poisson(np.exp(risk)),
         )
-        columns = {"arm": np.where(arm, "drug", "control"), "age": age, "ward": random.choice([*"aabc", ""], size)}
+        columns = {"arm": np.where(arm, "drug", "control"), "age": age, "ward": random.choice([*"aabca"], size)}
         sites[f"site{at}"] = columns | {"y": outcomes[MODELS.index(model)]}
     return sites
 
@@ -37,18 +38,16 @@ def checked(folder, sites, model, *, as_members=False, **parameters):
         survey = TableSurvey.model_validate_json(
             survey.model_dump_json(by_alias=False).replace('"rare_rows":', '"untold":')
         )
-    start = loaded["site0"].init(0)
-    parts = [each.derivatives(start) for each in loaded.values()]
+    start = State(model=loaded["site0"].init(0), preparation=preparation)
+    parts = [sums_of(each.prepared_rows(), start) for each in loaded.values()]
     sums = {name: sum(part[name] for part in parts) for name in parts[0]}
-    return confounded(survey, State(model=start, preparation=preparation), sums)
+    return confounded(survey, start, sums)
 
 
 @pytest.mark.parametrize("as_members", [False, True])
-def test_the_change_of_a_linear_model_is_exact_with_gaps_and_a_tiny_site(tmp_path, as_members):
+def test_the_change_of_a_linear_model_is_exact_with_a_tiny_site(tmp_path, as_members):
     sites = trial("linear", (0.1, 0.9, 0.5), rows=(200, 200, 3))
-    sites["site0"]["age"][::9] = np.nan
     rows = pd.concat(pd.DataFrame(columns).assign(site=name) for name, columns in sites.items())
-    rows = rows.fillna({"age": rows["age"].mean()}).replace("", "a")
     old, new = (smf.ols(f"y ~ arm + age + ward{more}", rows).fit().params["arm[T.drug]"] for more in ("", " + site"))
     assert checked(tmp_path, sites, "linear", as_members=as_members) == (f"arm=drug is {new:.3g} instead of {old:.3g}",)
 
@@ -69,3 +68,9 @@ def test_a_randomised_trial_has_no_warning_however_the_risks_differ(tmp_path, mo
 
 def test_sites_that_withhold_their_figures_are_not_taken_as_checked(tmp_path):
     assert checked(tmp_path, trial("logistic", [0.5] * 3, rows=(80, 4, 3)), "logistic", as_members=True) is None
+
+
+def test_a_model_with_filled_gaps_has_no_effect_to_check(tmp_path):
+    sites = trial("logistic", (0.1, 0.5, 0.9))
+    sites["site0"]["age"][::9] = np.nan
+    assert checked(tmp_path, sites, "logistic") is None

@@ -65,6 +65,7 @@ def test_neither_order_nor_spelling_changes_the_preparation(tmp_path):
         (cohorts(), {"classWeights": {"sick": 2}}, "classWeights names 'sick'"),
         (changed(ward=lambda site: site["year"] - 2017), {}, "'ward' has words at north, lake and numbers at south"),
         (changed(age=lambda site: site["age"] * np.nan), {"missing": "Drop"}, "'age' is empty at south"),
+        (changed(age=lambda site: [999, 999, *site["age"][2:]]), {}, "south: column 'age' has a number such as"),
         (
             {name: site | {"well": 1 - site["ill"]} for name, site in cohorts().items()},
             {},
@@ -82,7 +83,6 @@ def test_a_mismatch_that_would_give_a_wrong_model_is_an_error(tmp_path, sites, s
     ("sites", "expected"),
     [
         (changed(weight=lambda site: site["weight"] * 2.2), "^south: column 'weight' has mean 1"),
-        (changed(age=lambda site: [999, 999, *site["age"][2:]]), "^south: column 'age' has a number such as"),
         (changed(weight=lambda site: site["weight"] * 0), "^south: column 'weight' is constant"),
         (changed(age=lambda site: site["age"] * np.nan), "^south: column 'age' is missing in most rows"),
         (changed(smoker=lambda site: site["ill"]), "^south: column 'smoker' gives the label away"),
@@ -93,7 +93,8 @@ def test_a_mismatch_that_would_give_a_wrong_model_is_an_error(tmp_path, sites, s
 def test_a_difference_is_a_warning(tmp_path, sites, expected):
     survey, preparation = survey_here(trainers(tmp_path, sites))
     assert preparation is not None
-    assert [bool(re.search(expected, warning)) for warning in survey.warnings] == [True], survey.warnings
+    warnings = [line for line in survey.warnings if "reports no effects" not in line]
+    assert [bool(re.search(expected, warning)) for warning in warnings] == [True], survey.warnings
 
 
 def test_a_rare_value_is_not_told_and_becomes_a_category_of_its_own(tmp_path):

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
+from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_protocol._schemas.study_inputs import plan_inputs
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_workloads._studies.design.model_frame import Consent, model_frame
@@ -40,7 +41,7 @@ def test_the_size_of_its_subset_and_its_terms_are_blinded():
     frames = frames_of("y ~ age + log(crp)", "age > 90")
     inputs = [*plan_inputs({name: frame.selection for name, frame in frames.items()})]
     positions = {each.name: position for position, each in enumerate(inputs)}
-    outline = site_outline(frames, inputs, OWN_CLIENT, is_partition=False)
+    outline = site_outline(frames, inputs, OWN_CLIENT, FileFormat(), is_partition=False)
     blinded = blinded_sums(inputs, outline)
     assert {f"{positions['age > 90']}/kept", f"{positions['log(crp)']}/median"} <= set(blinded)
     pooled = pooled_outline(inputs, outline_sums(outline) | dict.fromkeys(blinded, 1 << 200))

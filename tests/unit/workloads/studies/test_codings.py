@@ -148,7 +148,8 @@ def test_a_reference_without_events_is_named(term, remedy):
 def test_an_extreme_value_is_named_as_a_cause_of_separation():
     table = trial(sites=1)
     table.loc[0, ["age", "ill"]] = 9_999_999, 1
-    assert "check the range of age" in studied(table, "ill ~ age").warnings[1]
+    result = studied(table, "ill ~ age", parameters={"recode": {"age": {"valid": [9_999_999]}}})
+    assert "check the range of age" in result.warnings[1]
 
 
 def test_a_wide_study_stays_within_its_limits(monkeypatch):

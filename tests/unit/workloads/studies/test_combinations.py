@@ -73,8 +73,11 @@ def test_the_codes_one_and_two_are_arms_and_subgroups(table):
 def test_the_treated_of_att_are_not_the_formulas_controls(table, term):
     settings = {"formula": f"pressure ~ {term}", "propensity": "arm ~ age", "estimand": "ATT"}
 
-    with pytest.raises(AlgorithmError, match="arm=placebo counts as treated for ATT"):
+    with pytest.raises(AlgorithmError, match="arm=placebo would count as treated"):
         studied(table, **settings)
+    renamed = settings | {"formula": settings["formula"].replace("placebo", "pill")}
+    with pytest.raises(AlgorithmError, match="arm=pill counts as treated for ATT"):
+        studied(table.replace("placebo", "pill"), **renamed)
 
     report = paper(table, **settings, parameters={"reference": {"arm": "placebo"}})
     assert report.means[1]["estimate"] == pytest.approx(table.pressure[table.arm == "drug"].mean())

@@ -169,9 +169,10 @@ def test_the_comparison_of_sites_sees_through_a_name():
     table = trial(rows=450, sites=3)
     table.loc[table.centre == 2, "years"] *= 365
     derived = {"long": "years > 1", "late": 'stage == "ltae"'}
-    warnings = paper(table, "ill ~ arm", derived=derived, subset="long", describe="late").warnings
+    warnings = paper(table, "ill ~ arm", derived=derived, subset="long").warnings
     assert any("years" in line and "site-2" in line for line in warnings)
-    assert any("ltae" in line for line in warnings)
+    with pytest.raises(AlgorithmError, match="compared with 'ltae'"):
+        paper(table, "ill ~ arm", derived=derived, describe="late")
 
 
 def test_a_choice_of_sites_needs_the_consent_to_estimates_by_site():

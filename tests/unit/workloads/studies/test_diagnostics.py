@@ -1,4 +1,7 @@
-"""Rare counts that vary too much, and subgroups that weights do not balance, draw a warning."""
+"""Counts get robust errors, and subgroups that weights do not balance are refused."""
+
+import re
+from contextlib import nullcontext
 
 import numpy as np
 import pandas as pd
@@ -6,10 +9,8 @@ import pytest
 import statsmodels.api as sm
 import statsmodels.formula.api as smf
 
-from fedjob_client.testing import simulate
-from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.regression.glm import GlmModel
-from tests.unit.workloads.studies.trials import studied, trial
+from fedjob_protocol.algorithms import AlgorithmError
+from tests.unit.workloads.studies.trials import effects, studied, trial
 
 
 def admissions(shape, seed=0, rows=1500):
@@ -20,39 +21,16 @@ def admissions(shape, seed=0, rows=1500):
     return table.assign(years=years, stays=draw.poisson(0.2 * years * draw.gamma(shape, 1 / shape, rows)))
 
 
-def state_of(table, formula):
-    return simulate(Study(formula=formula, model="poisson"), [table.drop(columns="centre")], rounds=50).state
-
-
 @pytest.mark.costly
-@pytest.mark.parametrize("terms", ["treated", "1", "treated + offset(log(years))", "treated + strata(.site)"])
-def test_rare_counts_that_vary_too_much_draw_the_warning(terms):
-    result = studied(admissions(0.12), f"stays ~ {terms}", model="poisson")
-    assert result.regression.deviance < 1.2 * result.flow.analysed
-    assert ["vary more" in line for line in result.warnings] == [True]
-    assert studied(admissions(1e6), f"stays ~ {terms}", model="poisson").warnings == ()
-
-
-def test_the_statistic_of_groups_is_that_of_pearson():
+@pytest.mark.parametrize(("terms", "theirs"), [("treated", "treated"), ("treated + strata(.site)", "treated + centre")])
+def test_counts_that_vary_too_much_get_wider_intervals(terms, theirs):
     table = admissions(0.12)
-    expected = smf.glm("stays ~ treated", table, family=sm.families.Poisson()).fit().pearson_chi2
-    assert state_of(table, "stays ~ treated").arrays["model.pearson"] == round(expected)
-
-
-def test_an_event_in_a_very_short_follow_up_is_no_overdispersion():
-    table = admissions(1e6)
-    table.loc[0, ["years", "stays"]] = 0.001, 1
-    assert studied(table, "stays ~ treated + offset(log(years))", model="poisson").warnings == ()
-
-
-@pytest.mark.parametrize(("shape", "factor"), [(1e6, 1), (0.12, 9)], ids=["Poisson", "plain from the deviance"])
-def test_the_statistic_changes_no_other_checkpoint(shape, factor, monkeypatch):
-    table = admissions(shape).assign(stays=lambda rows: factor * rows.stays)
-    checked = state_of(table, "stays ~ treated")
-    monkeypatch.setattr(GlmModel, "checked", lambda _, main: main)
-    unchecked = state_of(table, "stays ~ treated")
-    assert checked.round == unchecked.round
-    np.testing.assert_equal(dict(checked.arrays), dict(unchecked.arrays))
+    model = smf.glm(f"stays ~ {theirs}", table, family=sm.families.Poisson())
+    result = studied(table, f"stays ~ {terms}", model="poisson")
+    error = effects(result)["treated"].standard_error
+    assert error == pytest.approx(model.fit(cov_type="HC0", tol=1e-12).bse["treated"], rel=1e-6)
+    assert error > 1.4 * model.fit().bse["treated"]
+    assert (result.regression.errors, result.warnings) == ("Robust", ())
 
 
 @pytest.mark.costly
@@ -70,6 +48,6 @@ def test_the_statistic_changes_no_other_checkpoint(shape, factor, monkeypatch):
     ],
 )
 def test_subgroups_need_their_own_weights(terms, confounders, modifier):
-    result = studied(trial(), f"ill ~ {terms}", propensity=f"arm ~ {confounders}")
-    named = [line.split("subgroups of ")[1].split(",")[0] for line in result.warnings if "subgroups of" in line]
-    assert named == ([modifier] if modifier else [])
+    refusal = pytest.raises(AlgorithmError, match=re.escape(f"subgroups of {modifier},")) if modifier else nullcontext()
+    with refusal:
+        assert studied(trial(), f"ill ~ {terms}", propensity=f"arm ~ {confounders}").regression

@@ -13,6 +13,7 @@ from fedjob_client.testing import _table_trainers, simulate
 from fedjob_protocol._schemas.study_inputs import study_inputs
 from fedjob_protocol._schemas.study_outline import InputOutline
 from fedjob_protocol._statistics.interface import Inquiry
+from fedjob_protocol._survey.pooling import pool
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.flags import flags_against_totals
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
@@ -55,7 +56,7 @@ def compared(folder, tables, study, *, is_masked, limits=OWN_CLIENT):
         SimpleNamespace(outline=partial(each.site.outline, limits=each.limits), has_noise=False, tell_owner=print)
         for each in trainers.values()
     ]
-    survey, preparation = survey_here(trainers)
+    survey, preparation = pool(survey_here(trainers)[0].sites, "none")
     checks = [InputSurvey(study=study, site_names=names)]
     while checks:
         (check,) = checks
@@ -64,6 +65,10 @@ def compared(folder, tables, study, *, is_masked, limits=OWN_CLIENT):
         findings = result_of(check, Inquiry(question=question, is_masked=is_masked), sites)
         checks = check.further_checks(findings)
     return findings
+
+
+def said(findings):
+    return [*findings.errors, *findings.warnings]
 
 
 def in_first(rows, column, value):
@@ -100,6 +105,7 @@ MISTAKES = {
         [r"I\(after - before\) has a median"],
     ),
 }
+REFUSED = {"word", "listed word", "codes", "999", "early date", "zero date", "date of the subset"}
 
 
 @pytest.mark.costly
@@ -109,7 +115,7 @@ MISTAKES = {
 def test_sites_without_the_mistakes_get_no_warning(tmp_path, is_masked, limits, formula, subset):
     study = Study(formula=formula, subset=subset)
     tables = [clinic(seed) for seed in range(3)]
-    assert compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings == []
+    assert said(compared(tmp_path, tables, study, is_masked=is_masked, limits=limits)) == []
 
 
 @pytest.mark.costly
@@ -121,7 +127,9 @@ def test_a_mistake_at_one_site_is_found(tmp_path, is_masked, limits, mistake):
     study = Study(formula=formula, subset=subset)
     tables = [clinic(seed) for seed in range(3)]
     tables[2] |= change(tables[2])
-    warnings = compared(tmp_path, tables, study, is_masked=is_masked, limits=limits).warnings
+    findings = compared(tmp_path, tables, study, is_masked=is_masked, limits=limits)
+    warnings = [*findings.errors, *findings.warnings]
+    assert len(findings.errors) == (mistake in REFUSED)
     assert len(warnings) == len(expected), warnings
     assert all(map(re.search, expected, warnings)), warnings
     assert all(line.startswith(("at least one site: " if is_masked else "c: ", "column ")) for line in warnings)
@@ -136,8 +144,8 @@ def test_a_mistake_at_half_of_the_sites_is_found(tmp_path, is_masked, sites, mis
     tables = [clinic(seed) for seed in range(sites)]
     for table in tables[1::2]:
         table |= change(table)  # noqa: PLW2901 - in place
-    (warning,) = compared(tmp_path, tables, Study(formula=formula, subset=subset), is_masked=is_masked).warnings
-    assert re.search(expected, warning)
+    (line,) = said(compared(tmp_path, tables, Study(formula=formula, subset=subset), is_masked=is_masked))
+    assert re.search(expected, line)
 
 
 @pytest.mark.costly
@@ -154,20 +162,20 @@ def test_a_mistake_at_half_of_the_sites_is_found(tmp_path, is_masked, sites, mis
 )
 def test_a_harmless_difference_draws_no_warning(tmp_path, is_masked, formula, subset, change):
     tables = [clinic(0), clinic(1), clinic(2) | change(clinic(2))]
-    assert compared(tmp_path, tables, Study(formula=formula, subset=subset), is_masked=is_masked).warnings == []
+    assert said(compared(tmp_path, tables, Study(formula=formula, subset=subset), is_masked=is_masked)) == []
 
 
 @MASKS
 def test_sites_of_any_size_do_not_differ_by_chance(tmp_path, is_masked):
     study = Study(formula=f"y ~ {AGE} + I(glucose^2)", subset="visits > 0 & smoking != 'current' & status != 2")
     tables = [clinic(rows, rows) for rows in (4, 9, 15, 25, 40, 100, 900, 2000)]
-    assert compared(tmp_path, tables, study, is_masked=is_masked).warnings == []
+    assert said(compared(tmp_path, tables, study, is_masked=is_masked)) == []
 
 
 @MASKS
 def test_a_heap_that_ends_at_a_quartile_is_no_difference(tmp_path, is_masked):
     tables = [clinic(0) | {"months": np.where(early > ROW, 2 * ROW, 120)} for early in (30, 32, 50)]
-    assert compared(tmp_path, tables, Study(formula="y ~ 1", subset="months > 6"), is_masked=is_masked).warnings == []
+    assert said(compared(tmp_path, tables, Study(formula="y ~ 1", subset="months > 6"), is_masked=is_masked)) == []
 
 
 def test_listing_a_placeholder_as_missing_ends_its_warning():

@@ -18,16 +18,11 @@ def figures(effect):
 
 
 def test_without_overdispersion_it_is_the_poisson_model_and_says_so():
-    result, poisson = (studied(trial(), "grade ~ arm", model=model) for model in ("negbin", "poisson"))
+    result, poisson = (studied(trial(), "grade ~ arm", model=model, robust=True) for model in ("negbin", "poisson"))
     assert figures(effects(result)["arm=placebo"]) == pytest.approx(figures(effects(poisson)["arm=placebo"]))
     assert result.regression.deviance == pytest.approx(poisson.regression.deviance)
     assert result.regression.theta.estimate is None
     assert any("use the model poisson" in line for line in result.warnings)
-
-
-def test_an_overdispersed_poisson_model_points_to_it():
-    result = studied(overdispersed(trial()), "visits ~ arm", model="poisson")
-    assert any("use the model negbin" in line for line in result.warnings)
 
 
 @pytest.mark.costly

@@ -1,5 +1,7 @@
 """A plan decides each outcome's event and model once, and no subgroup guesses them anew."""
 
+from contextlib import nullcontext
+
 import numpy as np
 import pytest
 import statsmodels.formula.api as smf
@@ -61,10 +63,11 @@ def test_a_single_code_is_the_event_if_the_study_or_the_file_says_so(event, sett
 
 
 @pytest.mark.costly
-def test_a_single_code_in_whole_files_is_the_event_with_a_warning():
-    result = studied(trial().assign(status=1), "Surv(years, status) ~ arm")
-    assert result.baseline.events == 240
-    assert "status is 1 in every analysed row" in result.warnings[0]
+def test_a_single_code_in_whole_files_is_refused_until_it_is_named():
+    table = trial().assign(status=1)
+    with pytest.raises(AlgorithmError, match="status is 1 in every analysed row"):
+        studied(table, "Surv(years, status) ~ arm")
+    assert studied(table, "Surv(years, status) ~ arm", positive=1).baseline.events == 240
 
 
 @pytest.mark.costly
@@ -134,9 +137,10 @@ def test_a_subset_of_the_outcome_may_choose_two_codes():
 
 def test_a_rate_does_not_get_a_guessed_linear_model():
     rate = "visits ~ arm + offset(log(years))"
-    plan = studied(trial(), "ill ~ arm", models={"guessed": rate, "named": {"formula": rate, "model": "linear"}})
-    assert "suggests a rate" in plan.models[0].reason
-    assert plan.models[1].result.warnings == ()
+    with pytest.raises(AlgorithmError, match=r"model 'guessed': .* suggests a rate"):
+        studied(trial(), "ill ~ arm", models={"guessed": rate})
+    plan = studied(trial(), "ill ~ arm", models={"named": {"formula": rate, "model": "linear"}})
+    assert plan.models[0].result.warnings == ()
 
 
 @pytest.mark.costly
@@ -150,7 +154,7 @@ def test_a_rate_does_not_get_a_guessed_linear_model():
         (
             "ill ~ arm",
             {"models": {"a": {"formula": "visits ~ arm", "model": "negbin"}, "b": "visits ~ age"}},
-            "model 'b': visits has got a linear model from its values, although an earlier model of it is negbin",
+            "model 'b': visits would get a linear model from its values, although an earlier model of it is negbin",
         ),
         (
             "pressure ~ arm",
@@ -163,6 +167,6 @@ def test_a_rate_does_not_get_a_guessed_linear_model():
         ("ill ~ arm", {"model": "poisson", "robust": True, "models": {"a": "age ~ arm"}}, None),
     ],
 )
-def test_a_doubtful_guess_draws_a_warning(formula, settings, expected):
-    warnings = all_warnings(studied(trial(), formula, **settings))
-    assert [expected in line for line in warnings] == ([True] if expected else []), warnings
+def test_a_doubtful_guess_is_refused(formula, settings, expected):
+    with pytest.raises(AlgorithmError, match=expected) if expected else nullcontext():
+        assert all_warnings(studied(trial(), formula, **settings)) == []

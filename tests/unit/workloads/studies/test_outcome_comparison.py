@@ -12,6 +12,7 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.testing import _table_trainers
 from fedjob_protocol._schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes
 from fedjob_protocol._statistics.interface import Inquiry
+from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.outcome_rules import Tally, uneven_arms
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
@@ -118,8 +119,13 @@ def test_rounding_at_many_small_sites_makes_no_difference_between_unequal_arms()
 
 def test_an_empty_cause_is_not_taken_for_censoring():
     table = pd.concat(ward(site).assign(centre=site) for site in range(2))
-    (warning,) = studied(table.assign(cause=table.cause.where(table.cause != "alive")), **COMPETING).warnings
-    assert "left out, as in R, and do not count as censored" in warning
+    blanks = table.assign(cause=table.cause.where(table.cause != "alive", "NA"))
+    with pytest.raises(AlgorithmError, match="cause is missing in many rows that have a time"):
+        studied(blanks, **COMPETING)
+    filled = studied(blanks, **COMPETING, parameters={"recode": {"cause": {"values": {"NA": "alive"}}}})
+    assert filled.regression == studied(table, **COMPETING).regression
+    left_out = studied(blanks, **COMPETING, subset="!is.na(cause)")
+    assert left_out.flow.analysed == (blanks.cause != "NA").sum()
 
 
 @pytest.mark.parametrize(("share", "is_warned"), [(0.2, False), (0.35, True)])

@@ -9,10 +9,12 @@ from tests.unit.workloads.studies.papers import paper, stored_study
 from tests.unit.workloads.studies.test_report import texts
 from tests.unit.workloads.studies.trials import trial
 
+CONTROLS = {"parameters": {"reference": {"arm": "placebo"}}}
+
 
 def test_effects_in_different_patients_say_so():
     models = {"plain": {"propensity": None}, "standardised": {"propensity": None, "effect": "arm"}}
-    report = paper(trial(), "pressure ~ arm", propensity="arm ~ age", estimand="ATT", models=models)
+    report = paper(trial(), "pressure ~ arm", propensity="arm ~ age", estimand="ATT", models=models, **CONTROLS)
     assert [line["estimand"] for line in report.overview] == ["ATT", None, "ATE"]
     assert {"Main model: in the treated", "plain", "standardised: in treated and untreated"} < set(
         texts(report.figures["overview"])
@@ -42,8 +44,8 @@ def test_a_published_model_is_validated_outside_the_main_subset():
 
 
 def test_subgroups_of_different_estimands_stay_apart():
-    models = {"treated": {"propensity": "arm ~ age", "estimand": "ATT"}}
-    report = paper(trial(), "pressure ~ arm * smoker", effect="arm", models=models)
+    models = {"treated": {"propensity": "arm ~ age * smoker", "estimand": "ATT"}}
+    report = paper(trial(), "pressure ~ arm * smoker", effect="arm", models=models, **CONTROLS)
     assert "overview-subgroups" not in report.figures
     assert "outcome: pressure, in the treated" in str(report)
 

@@ -8,7 +8,7 @@ import pytest
 from pydantic import ValidationError
 
 from fedjob._api.job import split_parameters
-from fedjob_client.errors import ColumnError
+from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.plan import results
@@ -151,14 +151,15 @@ def test_the_survey_covers_a_column_in_the_rows_of_its_models():
     is_old = table.age > 70
     table.loc[table.index[is_old][:12], "years"] = 999
 
-    stored = stored_study(
-        table, "pressure ~ arm", models={"old": {"formula": "pressure ~ years", "subset": "age > 70"}}
-    )
+    models = {"old": {"formula": "pressure ~ years", "subset": "age > 70"}}
+
+    with pytest.raises(DataError, match="'years' has a number such as"):
+        studied(table, "pressure ~ arm", models=models)
+    stored = stored_study(table, "pressure ~ arm", models=models, parameters={"recode": {"years": {"valid": [999]}}})
 
     survey = stored.records[0].survey
     counted = [column.counted for site in survey.sites for column in site.summary.columns if column.key == "years"]
     assert sum(counted) == is_old.sum()
-    assert any("999" in line for line in survey.warnings)
     assert not any("missing in most rows" in line or "are filled" in line for line in survey.warnings)
 
 
@@ -169,11 +170,12 @@ def test_the_inputs_of_further_models_are_compared(is_masked, tmp_path):
     first |= {"glucose": first["glucose"] * 18} | in_first(20, "born", "1900-01-01")(first)
     study = Study(formula="y ~ kg", models={"high": {"subset": "glucose > 7"}, "aged": f"y ~ {AGE}"})
 
-    warnings = "\n".join(compared(tmp_path, [first, *others], study, is_masked=is_masked).warnings)
+    findings = compared(tmp_path, [first, *others], study, is_masked=is_masked)
+    warnings = "\n".join(findings.warnings)
 
     assert "column 'glucose' has a median far" in warnings
     assert "the subset glucose > 7 keeps a very different share" in warnings
-    assert "column 'born' has a date such as 1900-01-01" in warnings
+    assert "column 'born' has a date such as 1900-01-01" in findings.errors[0]
 
 
 def test_a_model_takes_the_settings_that_fit_it():

@@ -51,7 +51,7 @@ def test_weights_by_one_factor_average_the_differences_within_its_levels(estiman
 @pytest.mark.costly
 def test_a_weighted_cox_model_has_weighted_curves_and_no_unweighted_test():
     table = registry().assign(died=1)
-    result = studied(table, "Surv(months, died) ~ treat", propensity="treat ~ stage")
+    result = studied(table, "Surv(months, died == 1) ~ treat", propensity="treat ~ stage")
     weights = table.treat / table.groupby("stage").treat.transform("mean")
     point = result.survival.curves[1].points[3]
     survives = table.months > point.time
@@ -111,7 +111,8 @@ def test_poor_overlap_and_balance_draw_warnings():
 
 def test_the_reference_level_decides_who_counts_as_treated():
     settings = {"propensity": "arm ~ age", "estimand": "ATT"}
-    assert "arm=placebo counts as treated" in studied(registry(), "pressure ~ arm", **settings).warnings[0]
+    with pytest.raises(AlgorithmError, match="arm=placebo would count as treated"):
+        studied(registry(), "pressure ~ arm", **settings)
     result = studied(registry(), "pressure ~ arm", parameters={"reference": {"arm": "placebo"}}, **settings)
     _, treated = result.propensity.arms
     assert (treated.level, treated.total_weight) == ("drug", treated.rows)

@@ -67,12 +67,17 @@ def test_a_site_that_confounds_is_named_with_the_estimate_within_sites():
     assert "add .site to the formula" in result.warnings[0]
 
 
+def test_a_misspelt_word_is_refused():
+    with pytest.raises(AlgorithmError, match="compared with 'lat'"):
+        studied(trial(), "pressure ~ age", subset="stage != 'lat'")
+
+
 def test_rows_that_vanish_are_warned_of():
     table = trial(sites=3)
     table.loc[table.centre == 1, "crp"] = None
-    result = studied(table, "pressure ~ sqrt(age - 25) + crp + .site", subset="stage != 'lat'")
+    result = studied(table, "pressure ~ sqrt(age - 25) + crp + .site")
     assert [*effects(result)][-1] == ".site=<site 2>"
-    for cause in ("compared with 'lat'", "<site 1>: no complete row", "sqrt(age - 25) is undefined"):
+    for cause in ("<site 1>: no complete row", "sqrt(age - 25) is undefined"):
         assert cause in " ".join(result.warnings)
 
 

@@ -161,7 +161,7 @@ def test_no_difference_within_the_flow_is_small(outside, gaps, expected):
 def test_curves_have_medians_and_numbers_at_risk_and_their_names_stay_text():
     table, name = trial().assign(ill=1), "<b>&{{7*7}}"
     table["arm"] = table.arm.replace("drug", name)
-    report, times = paper(table, "Surv(years, ill) ~ arm", by="arm"), table.years[table.arm == name]
+    report, times = paper(table, "Surv(years, ill == 1) ~ arm", by="arm"), table.years[table.arm == name]
     curve = named(report.to_dict()["survival"], "group")[name]
     assert curve["median"] == pytest.approx(times.median())
     assert [at["count"] for at in curve["atRisk"]] == [(times >= at["time"]).sum() for at in curve["atRisk"]]

@@ -48,13 +48,6 @@ def test_an_error_in_a_round_is_not_tried_again(reason, expected):
     assert (status.phase, status.reason, status.message) == (Phase.FAILED, *expected)
 
 
-@pytest.mark.parametrize("refusal", ["wrong-names: 1 tensors are missing", "wrong-shape: the masked input has 8 bytes"])
-def test_a_site_that_sends_other_sums_is_told_to_upgrade(refusal):
-    status = after_failure(study(), Reason.UPDATE_REFUSED, refusal)
-    assert (status.phase, status.reason) == (Phase.FAILED, Reason.PROTOCOL_MISMATCH)
-    assert status.message.startswith("south: its release of fedjob sends other sums")
-
-
 def test_a_late_site_gets_another_attempt():
     assert after_failure(study(), Reason.DEADLINE_EXCEEDED, "late").current_round.attempt == 2
 

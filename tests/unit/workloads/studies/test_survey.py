@@ -1,5 +1,7 @@
 """A study whose sites lack rows or values, and the doubts about its event."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from fedjob_client.errors import DataError
@@ -49,13 +51,14 @@ def test_a_reference_counts_where_its_column_is_used():
 @pytest.mark.parametrize(
     ("values", "positive", "expected"),
     [
-        (["case", "control"], [], ["strategy.parameters.positive"]),
-        (["case", "control"], ["control"], []),
-        (["Yes", "No", "Unknown"], ["Yes"], ["such as Unknown"]),
-        (["alive", "dead", "died"], ["dead"], ["several words for death"]),
+        (["case", "control"], [], "strategy.parameters.positive"),
+        (["case", "control"], ["control"], None),
+        (["Yes", "No", "Unknown"], ["Yes"], "such as Unknown"),
+        (["alive", "dead", "died"], ["dead"], "several words for death"),
     ],
 )
-def test_a_doubtful_event_draws_a_warning(values, positive, expected):
+def test_a_doubtful_event_is_refused(values, positive, expected):
     table = patients(0, ill=values * (len(ROW) // len(values)))
-    (result,) = simulate(Study(formula="ill ~ age", positive=positive), [table]).results
-    assert all(part in line for part, line in zip(expected, result.warnings, strict=True))
+    with pytest.raises(AlgorithmError, match=expected) if expected else nullcontext():
+        (result,) = simulate(Study(formula="ill ~ age", positive=positive), [table]).results
+        assert result.warnings == ()

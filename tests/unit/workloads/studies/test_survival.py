@@ -85,17 +85,17 @@ def test_a_group_without_events_leaves_the_other_estimates_and_tests():
         ("Surv(left, died) ~ offset(100 * age)", {}, "give it as a logarithm"),
         ("Surv(came + 1, left + 1, died) ~ age", {"time_grid": 5000}, "within one step of timeGrid"),
         ("Surv(left, left + 1e-10, died) ~ age", {}, "nearly the same time"),
-        pytest.param("Surv(left, died) ~ sqrt(left)", {}, "order of the events", marks=pytest.mark.slow),
+        pytest.param("Surv(left, died) ~ sqrt(copy)", {}, "order of the events", marks=pytest.mark.slow),
     ],
 )
 def test_a_model_without_an_answer_is_refused_with_the_cause(formula, settings, cause):
     with pytest.raises(AlgorithmError, match=cause):
-        studied(TABLE, formula, **settings)
+        studied(TABLE.assign(copy=TABLE.left), formula, **settings)
 
 
 def test_crossing_hazards_draw_a_warning():
     table = TABLE.assign(left=np.where(TABLE.arm == "drug", 150 + TABLE.left / 10, TABLE.left), died=1)
-    assert "not proportional for arm" in said(studied(table, "Surv(left, died) ~ arm + strata(.site)"))
+    assert "not proportional for arm" in said(studied(table, "Surv(left, died == 1) ~ arm + strata(.site)"))
 
 
 @pytest.mark.slow
@@ -108,7 +108,16 @@ def test_split_rows_keep_their_curve_unless_events_recur():
     result = studied(recurring, formula)
     assert not result.survival.curves
     assert "stay at risk after an event" in said(result)
-    assert "seem to recur" in said(studied(recurring, "Surv(came, left, died) ~ 1"))
+    with pytest.raises(AlgorithmError, match="seem to recur"):
+        studied(recurring.drop(columns="patient"), "Surv(came, left, died) ~ 1")
+    assert not studied(recurring, "Surv(came, left, died) ~ cluster(.site)").survival.curves
+
+
+def test_clustered_times_have_no_rank_test():
+    table = TABLE.assign(household=TABLE.index // 4)
+    assert studied(table, "Surv(left, died) ~ arm", by="arm").survival.log_rank
+    result = studied(table, "Surv(left, died) ~ arm + cluster(household)", by="arm")
+    assert (len(result.survival.curves), result.survival.log_rank) == (2, None)
 
 
 def test_too_many_times_refuse_only_a_model_across_sites(monkeypatch):

@@ -1,11 +1,13 @@
 """Competing events, follow-up among the terms, and the advice on hazards that are not proportional."""
 
 import re
+from contextlib import nullcontext
 
 import numpy as np
 import pytest
 
 from fedjob_client.testing import simulate
+from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
 
 ROWS = 240
@@ -68,7 +70,8 @@ def test_censored_competing_events_get_one_caveat(states, event, positive, expec
     ],
 )
 def test_the_end_of_follow_up_is_no_term(formula, expected):
-    assert count_warnings("on both sides", follow_up(), formula) == expected
+    with pytest.raises(AlgorithmError, match="on both sides") if expected else nullcontext():
+        assert simulate(Study(formula=formula), [follow_up()]).results[0].regression
 
 
 @pytest.mark.parametrize("statistics", [None, {}], ids=["own", "member"])

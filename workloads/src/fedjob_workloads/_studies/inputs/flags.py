@@ -165,6 +165,9 @@ def _has_other_spelling(outline: InputOutline, pooled: PooledInput) -> bool:
     unnamed = {*outline.common_values} - {*map(value_hash, pooled.input.named_values)}
     if not sites_with_named or not unnamed:
         return False
+    own_named = (sites_by_value.get(value, 0) for value in outline.common_values if value not in unnamed)
+    if any(sites + sites_with_named <= pooled.sites_with_values for sites in own_named):
+        return False  # the subset names both spellings, as in c("F", "female")
     sites_with_unnamed = min(sites_by_value.get(value, 0) for value in unnamed)
     # If F and female are two spellings of one value, then most sites have one of them, and none has both.
     return pooled.sites_with_values / 2 < sites_with_named + sites_with_unnamed <= pooled.sites_with_values

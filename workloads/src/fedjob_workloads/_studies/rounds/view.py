@@ -80,6 +80,12 @@ class View:
         missing, undefined = self.counts["gaps"]
         return dict(zip((node.key for node in self.selection.required), missing - undefined, strict=True))
 
+    @property
+    def has_related_times(self) -> bool:
+        """True if rows of one cluster within a site are at risk together, which a rank test does not allow for."""
+        cluster = self.formula.cluster
+        return self.formula.start is None and bool(self.counts["dependent"] or (cluster and cluster.columns))
+
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""
         return self._memories.get(task, {})

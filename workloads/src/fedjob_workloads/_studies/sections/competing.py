@@ -116,13 +116,15 @@ class CompetingSection(Section):
         counts = self.view.memory(CAUSE_TABLE)
         if np.count_nonzero([counts["events"], counts["competing"]], axis=-1).max() > self._most_points:
             yield "the curves keep only some of their points, but stated times and tests use all"
-        if self.view.is_clustered or formula.strata:
-            yield "the cumulative incidence and Gray's test ignore strata and clusters"
+        if formula.strata or (formula.cluster and not formula.cluster.columns):
+            yield "the cumulative incidence and Gray's test ignore strata and sites"
         if formula.start:
             yield (
                 "with Surv(start, stop, event), there is no Gray's test, and the cumulative incidence has no "
                 "standard errors or intervals; it assumes that no patient has several events"
             )
+        elif self.view.has_related_times:
+            yield "with clusters, there is no Gray's test, and the cumulative incidence has no intervals"
         elif len(self._table.levels) > 1 and not all(cause.gray for cause in self._results):
             yield "a cause has no Gray's test: at none of its events can two groups be compared"
 
@@ -193,11 +195,13 @@ class CompetingSection(Section):
             return {}
         counts = self.view.memory(CAUSE_TABLE)
         own, other, at_risk = (counts[name] for name in (cause.own, cause.other, "at-risk"))
+        # Otherwise the jackknife of survfit needs each patient's history, and not counts.
+        has_errors = not self.view.formula.start and not self.view.has_related_times
         curves = []
         stated: list[ProbabilityAt] = []
         for group, level in enumerate(self._table.levels or (None,)):
             curve = cumulative_incidence(self._table.times, own[group], other[group], at_risk[group])
-            if self.view.formula.start:  # the jackknife of survfit then needs each patient's history, and not counts
+            if not has_errors:
                 curve = curve._replace(errors=np.full_like(curve.errors, np.nan))
             at_ticks = tuple(map(int, counts["at-ticks"][group]))
             points = tuple(self._points(curve))
@@ -205,7 +209,7 @@ class CompetingSection(Section):
             if self._stated_times:
                 stated += self._stated_times.read(curve, group)
         by = self.view.parameters.by
-        gray = gray_test(by, own, other, at_risk) if by and len(curves) > 1 and not self.view.formula.start else None
+        gray = gray_test(by, own, other, at_risk) if by and len(curves) > 1 and has_errors else None
         return {"curves": tuple(curves), "stated": tuple(stated), "gray": gray}
 
     def _points(self, curve: StepCurve) -> Iterator[IncidencePoint]:

@@ -60,7 +60,7 @@ def _empty_events(view: View) -> Iterator[str]:
     if has_many_gaps(view.gaps.get(formula.outcome.key, 0) - view.gaps.get(formula.time.key, 0), eligible):
         name = formula.outcome.text
         problem = f"{name} is missing in many rows that have a time, which may be the censored ones"
-        remedy = 'if so, give them a value in data.parameters.recode, as with values: {"": censored}'
+        remedy = 'if so, give them a value in data.parameters.recode, as with values: {"": censored, NA: censored}'
         yield f"{problem}; {remedy}; to leave them out, use the subset !is.na({name})"
 
 

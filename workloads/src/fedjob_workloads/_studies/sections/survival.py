@@ -27,11 +27,12 @@ from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES
-from fedjob_workloads._studies.survival.follow_up import FINE_GRID, FOLLOW_UP
+from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time, survival_curve
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
@@ -56,6 +57,9 @@ class SurvivalSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self.view.is_done(FOLLOW_UP):
             return {}
+        if self._any_site_reports("seems-to-recur") and not self.view.is_clustered:
+            problem = "events seem to recur, which would make the intervals too narrow"
+            raise UnsettledError(f"{problem}; add cluster() of the patient's id to the formula")
         overflows = self.view.memory(MAIN).get(OVERFLOWS, 0)
         if overflows >= MAX_OVERFLOWS:
             problem = "the hazard ratios grow without limit: the terms predict the order of the events (separation)"
@@ -89,8 +93,6 @@ class SurvivalSection(Section):
             if self.view.parameters.periods:
                 remedy = "this test is of the model without periods; a further model can divide another term"
             yield f"{problem}, so a hazard ratio is an average over time; {remedy}"
-        if self._any_site_reports("seems-to-recur"):
-            yield "events seem to recur, which the curves and the standard errors do not allow for; add cluster(id)"
         if any(point.survival == 0 for curve in self._curves for point in curve.points[:-1]):
             yield "a survival curve falls to 0 before other rows enter; begin at a time when more rows are at risk"
 
@@ -131,8 +133,9 @@ class SurvivalSection(Section):
         knows_patients = formula.cluster.columns if formula.cluster else self.view.is_clustered  # not cluster(.site)
         if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
-        if self.view.is_clustered:
-            yield "the curves and the log-rank test ignore the clusters: each row counts as independent"
+        if self.view.has_related_times:
+            yield "the curves' intervals ignore the clusters, and there is no log-rank test; use the model's test"
+            return
         if formula.strata and self._log_rank:
             has_both = self.view.is_done(STRATIFIED_LOG_RANK)
             way_on = "the stratified test is given separately" if has_both else "times adds the stratified test"
@@ -167,9 +170,9 @@ class SurvivalSection(Section):
     @property
     def obstacle_to_curves(self) -> str | None:
         """The reason why the sites are not asked for curves, if there is one."""
-        if FINE_GRID in self.view.memory(FOLLOW_UP):
+        if self._any_site_reports("fine-grid"):
             return f"the steps of timeGrid have too few events at a site; use a wider one, or {ALLOW}"
-        if self._any_site_reports("recurs"):
+        if self._any_site_reports("recurs") or self._any_site_reports("seems-to-recur"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
         if not self._model.may_sum_by_time:
             return f"a site does not allow sums by the time of each event; {USE_GRID}, or {ALLOW}"
@@ -238,7 +241,7 @@ class SurvivalSection(Section):
     @cached_property
     def _log_rank(self) -> HypothesisTest | None:
         by = self.view.parameters.by
-        if not by or len(self._curves) < 2 or self._model.weights:
+        if not by or len(self._curves) < 2 or self._model.weights or self.view.has_related_times:
             return None
         counts = self.view.memory(LIFE_TABLE)
         return log_rank(by, counts["events"], counts["at-risk"])

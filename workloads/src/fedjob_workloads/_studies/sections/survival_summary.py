@@ -98,13 +98,15 @@ class SurvivalSummarySection(Section):
     @property
     def _asks_for_log_rank(self) -> bool:
         settings = self.view.parameters
-        if settings.competing or settings.propensity:  # their curves have no log-rank test
+        if settings.competing or settings.propensity or self.view.has_related_times:  # no log-rank test
             return False
         return bool((settings.times or settings.periods) and settings.by and self.view.formula.strata)
 
     @cached_property
     def _log_rank(self) -> StratifiedLogRank | None:
-        if not self._asks_for_log_rank or len(self._curves.levels) < 2 or self.view.memory(FOLLOW_UP)["recurs"]:
+        if not self._asks_for_log_rank or len(self._curves.levels) < 2:
+            return None
+        if any(self.view.memory(FOLLOW_UP)[flag] for flag in ("recurs", "seems-to-recur", "fine-grid")):
             return None
         if is_stratified_by_site(self.view.formula):
             return StratifiedLogRank(self.view, self._curves.levels, timeline=None)

@@ -34,12 +34,8 @@ _FLAGS: Final = {
     "seems-to-recur": "whether rows often start at the event of the row before them",
     "loses-events": "whether a row with an event lies within one step of the grid",
     "small-group": "whether a group, or a step of the grid, is too small for a survival curve",
+    "fine-grid": "whether the grid has too few events in a step for any curve",
 }
-FINE_GRID: Final = "fine-grid"
-"""A memory has this entry if some site withholds all curves, since the grid has too few events in a step."""
-_ALL_CURVES: Final = 2.0**20
-"""The value of ``small-group`` that says so, which no number of sites reaches. A further sum would not fit the uploads
-of release 0.4.0. Its aggregator asks for the times all the same, and the site then refuses."""
 
 
 @dataclass(frozen=True)
@@ -69,15 +65,14 @@ class FollowUp(Task):
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
             "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
             "loses-events": float(loses_events and not withholds_curves),
-            "small-group": _ALL_CURVES if withholds_curves else float(keeps_curves_whole(frame)),
+            "small-group": float(withholds_curves or keeps_curves_whole(frame)),
+            "fine-grid": float(withholds_curves),
         }
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
         means = {name: totals[name] / self.view.rows for name in _MEANS}
         flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
-        if totals["small-group"] >= _ALL_CURVES:
-            flags |= {FINE_GRID: 1, "recurs": 1}  # the second makes sites of release 0.4.0 leave out the curves too
         return {DONE: 1, **means, **flags}
 
 

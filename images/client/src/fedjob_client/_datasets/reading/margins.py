@@ -37,6 +37,8 @@ _UNIT: Final = re.compile(
     r"|eur|usd|[$€£])|\S*/ ?([kdcmμun]?[lgm]\^?[23]?|min|h|s|d|day|week|m?mol)(/.*)?"
 )
 _TOTAL: Final = re.compile(r"(grand )?totals?|sum|summe|gesamt|mean|average|mittelwert")
+_SUBTOTAL: Final = r"(?i)total|summe|ergebnis"
+_SUBTOTAL_ROWS: Final = 10_000
 _FIGURES: Final[Mapping[str, Callable[[Array], Sequence[Any]]]] = {
     r"(grand )?totals?|sum|summe|(ins)?gesamt|ergebnis": lambda values: [values.sum(), len(values)],
     r"means?|average|avg|mittel(wert)?|mw|durchschnitt|moyenne": lambda values: [values.mean()],
@@ -73,7 +75,20 @@ def without_margins(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
     if closing:
         note = "the last row is" if closing == 1 else f"the last {closing} rows are"
         notes.append(f"{note} left out as totals or the like (data.parameters.footer)")
-    return _rows(grid, 0, grid.rows - closing)
+    grid = _rows(grid, 0, grid.rows - closing)
+    if settings.footer != 0:
+        _refuse_subtotal(grid)
+    return grid
+
+
+def _refuse_subtotal(grid: Grid) -> None:
+    """Raise `DataError` if the first row with a word such as Subtotal has the sums of the rows above it."""
+    for place, cells in enumerate(grid.columns[:_SAMPLE_COLUMNS]):
+        if not is_text(cells):
+            continue
+        row = pc.index(pc.match_substring_regex(cells[:_SUBTOTAL_ROWS], _SUBTOTAL), value=True).as_py()
+        if row >= _MIN_ROWS and _Ending(_rows(grid, 0, row + 1)).sums_up(-1):
+            raise grid.refusal(row, place, "marks a row of totals, which would count as a patient; delete such rows")
 
 
 def _rows(grid: Grid, start: int, end: int) -> Grid:
@@ -148,7 +163,7 @@ class _Ending:
                 raise self._refusal(row)
             may_be_rating = label == "average" and grid.rows <= 31  # in a small table, a value may occur only once
             is_total = row >= footer_start and _TOTAL.fullmatch(label) and not may_be_rating
-            if is_total or self._sums_up(row):
+            if is_total or self.sums_up(row):
                 raise self._refusal(row)
         return 0
 
@@ -221,7 +236,7 @@ class _Ending:
             return False
         return any(self._matches(row, figures) for pattern, figures in _FIGURES.items() if re.fullmatch(pattern, label))
 
-    def _sums_up(self, row: int) -> bool:
+    def sums_up(self, row: int) -> bool:
         """Return whether a row has sums or means, whatever its label. Some must be unlike any value above them."""
         if self._has_category(row):
             return False

@@ -44,7 +44,9 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     groups = CurveGroups(words, report)
     records: dict[RecordList, list[Answer]] = {_CURVES: [], _STATED: [], _TESTS: []}
     exhibits: list[Exhibit] = []
-    intervals = "" if words.formula.start else ", with pointwise 95 % confidence intervals"
+    points = (point for cause in risks.causes for curve in cause.curves for point in curve.points)
+    has_errors = any(point.standard_error is not None for point in points)
+    intervals = ", with pointwise 95 % confidence intervals" if has_errors else ""
     for figure, cause in zip(("incidence", "incidence-competing"), risks.causes, strict=True):
         name = words.outcome_values(cause.levels, " or ")
         subject = f"Cumulative incidence of {cause_title(cause, words)}"
