@@ -95,13 +95,14 @@ spec:
                             minLength: 1
                             maxLength: 40
                           checkpoint:
-                            description: 'The checkpoint: Best (by its objective), Final (the newest) or Round. Default Final.'
+                            description: 'The checkpoint: Best (that job''s result: the best by its objective, or without
+                              one the newest), Final (the newest) or Round. Default Best.'
                             type: string
                             enum:
                             - Best
                             - Final
                             - Round
-                            default: Final
+                            default: Best
                           round:
                             description: Number of the round; required for checkpoint Round, and only allowed there.
                             type: integer
@@ -184,8 +185,8 @@ spec:
                     minLength: 1
                     maxLength: 253
                   partition:
-                    description: 'Partition of the data among the clients. Default: each client trains on all the data it
-                      finds.'
+                    description: 'Partition of the data among the clients. Required if several clients read the same data.
+                      Default: each client trains on all its data.'
                     type: object
                     properties:
                       scheme:
@@ -855,8 +856,8 @@ spec:
                           minLength: 1
                           maxLength: 253
                         partition:
-                          description: 'Partition of the data among the clients. Default: each client trains on all the data
-                            it finds.'
+                          description: 'Partition of the data among the clients. Required if several clients read the same
+                            data. Default: each client trains on all its data.'
                           type: object
                           properties:
                             scheme:
@@ -1592,8 +1593,8 @@ spec:
                         minLength: 1
                         maxLength: 253
                       partition:
-                        description: 'Partition of the data among the clients. Default: each client trains on all the data
-                          it finds.'
+                        description: 'Partition of the data among the clients. Required if several clients read the same data.
+                          Default: each client trains on all its data.'
                         type: object
                         properties:
                           scheme:
@@ -1679,8 +1680,8 @@ spec:
                   deadlineSeconds: 600
                   gpus: 0
               objective:
-                description: 'The metric to optimize. It determines the best model, from which training restarts once if it
-                  diverges. Immutable. Default: the newest model counts, and divergence is not detected.'
+                description: 'The metric to optimize. It determines the best model, which is the job''s result, and from which
+                  training restarts once if it diverges. Immutable. Default: the result is the newest model.'
                 type: object
                 properties:
                   metric:
@@ -1782,13 +1783,42 @@ spec:
               message: must be 0, since a script cannot predict; get the model with `fedjob model pull`
               reason: FieldValueInvalid
               fieldPath: .serve.replicas
-            - rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting != 'Examples' || self.clientPods
-                != 'PerRound' && !self.clientGroups.exists(g, (has(g.trainer) && !g.trainer.contains(':')))
+            - rule: '!has(self.strategy.maxWeightRatio) || self.strategy.weighting != ''Examples'' || self.clientPods != ''PerRound''
+                && !self.clientGroups.exists(g, (has(g.trainer) && !g.trainer.contains('':''))) || oldSelf.hasValue() && !(!has(oldSelf.value().strategy.maxWeightRatio)
+                || oldSelf.value().strategy.weighting != ''Examples'' || oldSelf.value().clientPods != ''PerRound'' && !oldSelf.value().clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains('':''))))'
               optionalOldSelf: true
               message: needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; use
                 spec.strategy.maxExamples
               reason: FieldValueForbidden
               fieldPath: .strategy.maxWeightRatio
+            - rule: self.model.exclude.size() == 0 || self.evaluation.modes.size() < 2 && !(has(self.evaluation.data) && 'Evaluator'
+                in self.evaluation.modes) || oldSelf.hasValue() && !(oldSelf.value().model.exclude.size() == 0 || oldSelf.value().evaluation.modes.size()
+                < 2 && !(has(oldSelf.value().evaluation.data) && 'Evaluator' in oldSelf.value().evaluation.modes))
+              optionalOldSelf: true
+              message: the evaluator lacks the personal layers of model.exclude; set it to [Clients]
+              reason: FieldValueInvalid
+              fieldPath: .evaluation.modes
+            - rule: self.model.exclude.size() == 0 || self.serve.replicas == 0 || oldSelf.hasValue() && !(oldSelf.value().model.exclude.size()
+                == 0 || oldSelf.value().serve.replicas == 0)
+              optionalOldSelf: true
+              message: must be 0, since servers lack the personal layers of model.exclude; use `fedjob model pull --client`
+              reason: FieldValueInvalid
+              fieldPath: .serve.replicas
+            - rule: '!has(self.objective) || self.objective.mode == ''Max'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$'')
+                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode == ''Max'' ||
+                !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$''))'
+              optionalOldSelf: true
+              message: selects the worst model by this metric; set spec.objective.mode to Max
+              reason: FieldValueInvalid
+              fieldPath: .objective.mode
+            - rule: '!has(self.objective) || self.objective.mode == ''Min'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$'')
+                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode == ''Min'' ||
+                !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$''))'
+              optionalOldSelf: true
+              message: selects the worst model by this metric; set spec.objective.mode to Min
+              reason: FieldValueInvalid
+              fieldPath: .objective.mode
             - rule: self.clientGroups.size() == 1 || !self.clientGroups.exists(g, has(g.external) && has(g.external.project))
               message: a project covers only the rows of its sites; remove the other groups
               reason: FieldValueInvalid
@@ -2789,6 +2819,10 @@ spec:
                     description: 'The sites of a federation that do not train, and what each waits for, such as `north: GPU`.'
                     type: string
                     maxLength: 1024
+                  warnings:
+                    description: The names of the job's warnings. `Data` stands for those about the clients' files.
+                    type: string
+                    maxLength: 1024
               metrics:
                 description: Metrics of the newest evaluated model.
                 type: array
@@ -3021,6 +3055,12 @@ spec:
                   value:
                     description: Value of the objective's metric.
                     type: number
+                  examples:
+                    description: 'With `model.exclude`: the examples behind the value. A round in which more clients evaluate
+                      replaces it.'
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   digest:
                     description: Digest of its checkpoint.
                     type: string
@@ -3042,6 +3082,12 @@ spec:
                   value:
                     description: Value of the objective's metric.
                     type: number
+                  examples:
+                    description: 'With `model.exclude`: the examples behind the value. A round in which more clients evaluate
+                      replaces it.'
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   digest:
                     description: Digest of its checkpoint.
                     type: string
@@ -3052,15 +3098,24 @@ spec:
                 - value
                 - digest
               divergence:
-                description: State of the detection of divergence; unset before the first evaluation.
+                description: State of the detection of divergence; unset before the first loss.
                 type: object
                 properties:
+                  metric:
+                    description: Name of the loss that is watched.
+                    type: string
+                    maxLength: 1024
+                  firstLoss:
+                    description: Its first value.
+                    type: number
+                  lastLoss:
+                    description: Its newest value, if that is finite.
+                    type: number
                   lowestLoss:
                     description: Lowest loss so far.
                     type: number
                   rounds:
-                    description: Evaluated models in a row with a loss over ten times the lowest; a loss that is not finite
-                      counts as three.
+                    description: Losses in a row that were too high. Three are a divergence.
                     type: integer
                     minimum: 0
                     maximum: 10000
@@ -4147,3 +4202,7 @@ spec:
       type: string
       jsonPath: .status.summary.waiting
       description: The sites that do not train, and what each waits for.
+    - name: WARNINGS
+      type: string
+      jsonPath: .status.summary.warnings
+      description: The names of the job's warnings.

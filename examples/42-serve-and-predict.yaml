@@ -2,8 +2,8 @@
 # Run it: fedjob run examples/42-serve-and-predict.yaml --dir runs/served --tensorboard runs/curves
 # Then:   fedjob predict runs/served                                   predict held-out digits
 #         fedjob predict runs/served --image seven.png --invert        your own image (pip install pillow)
-#         fedjob predict runs/served --inputs rows.csv --checkpoint best
-#         fedjob model pull runs/served --checkpoint best --format npz download the model, with a model card
+#         fedjob predict runs/served --inputs rows.csv --checkpoint final
+#         fedjob model pull runs/served --format npz                   download the model, with a model card
 # On a cluster, two pods answer POST /predict at the Service "served-serve" once the job is complete:
 #         kubectl fedjob submit examples/42-serve-and-predict.yaml --watch
 #         kubectl fedjob predict served --inputs rows.csv

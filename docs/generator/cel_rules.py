@@ -10,9 +10,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
+from fedjob_operator._api.objective import USUAL_NAMES
 from fedjob_operator._api.stateless import GROUP_BINDINGS, JOB_BINDINGS, Binding
 from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
+from fedjob_operator._validation.contradictions import NO_PERSONAL_EVALUATOR, NO_PERSONAL_SERVERS
 from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
 from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, NO_WEIGHT_RATIO, ONLY_FOR_SCRIPTS
@@ -383,7 +385,30 @@ _SPEC: Final = (
         message=NO_WEIGHT_RATIO,
         field=".strategy.maxWeightRatio",
         reason=FORBIDDEN,
-        only_at_creation=True,
+        spares_stored=True,
+    ),
+    Validation(
+        rule="self.model.exclude.size() == 0 || self.evaluation.modes.size() < 2 && "
+        "!(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)",
+        message=NO_PERSONAL_EVALUATOR,
+        field=".evaluation.modes",
+        spares_stored=True,
+    ),
+    Validation(
+        rule="self.model.exclude.size() == 0 || self.serve.replicas == 0",
+        message=NO_PERSONAL_SERVERS,
+        field=".serve.replicas",
+        spares_stored=True,
+    ),
+    *(
+        Validation(
+            rule=f"!has(self.objective) || self.objective.mode == '{mode}' || "
+            f"!self.objective.metric.matches('{pattern}')",
+            message=f"selects the worst model by this metric; set spec.objective.mode to {mode}",
+            field=".objective.mode",
+            spares_stored=True,
+        )
+        for mode, pattern in USUAL_NAMES.items()
     ),
     Validation(
         rule="self.clientGroups.size() == 1 || "

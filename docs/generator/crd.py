@@ -25,6 +25,7 @@ _COLUMNS: Final = (
     ("ATTEMPT", "integer", ".status.currentRound.attempt", "The attempt at the current round.", 1),
     ("REASON", "string", ".status.reason", "Why the job is in its state.", 0),
     ("WAITING", "string", ".status.summary.waiting", "The sites that do not train, and what each waits for.", 0),
+    ("WARNINGS", "string", ".status.summary.warnings", "The names of the job's warnings.", 0),
 )
 """Name, type, path, description and priority of each column of `kubectl get`; 1 is for `-o wide` only."""
 

@@ -73,17 +73,10 @@ WARNINGS: Final = {
         ),
     },
     "Evaluation": {
-        "ObjectiveReversed": (
-            "`objective.mode` contradicts a metric such as `accuracy` or `loss`, so the worst model counts as the best."
-        ),
         "MetricNotFinite": "A metric is NaN or infinite at some clients, so the job's value describes only the others.",
         "UnweightedEvaluation": (
             "The job does not know [a client's number of held-out examples](../training/pytorch.md), and cannot "
             "weight its metrics."
-        ),
-        "UntrainedPersonalLayers": (
-            "The evaluator, or a client that has not trained yet, evaluated the initial values of the [personal "
-            "layers](../training/personal-models.md)."
         ),
     },
     "Studies": {
@@ -147,7 +140,8 @@ def job_warnings() -> str:
     return page(
         "Warnings",
         "A warning does not stop a job, but says that the result may not be what you intended. It appears with its "
-        "remedy in `fedjob run`, in `fedjob describe` and in `status.warnings`. If a job waits or fails, see "
+        "remedy in `fedjob run`, `fedjob describe`, the report, the model card and `status.warnings`. `kubectl get` "
+        "lists the names, with `Data` for the warnings about the clients' files. If a job waits or fails, see "
         "[Reasons](reasons.md).",
         *blocks,
         "## Ignored settings",

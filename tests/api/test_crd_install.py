@@ -113,11 +113,11 @@ def test_columns(api_server, namespace, job):
     }
     api_server.request("PATCH", f"{job}/status", {"status": status}, content_type=MERGE).ok()
     assert table(api_server, "federatedjobs", namespace) == [
-        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON", "WAITING"],
+        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "REASON", "WAITING", "WARNINGS"],
         ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "RoundInProgress", "a:", "GPU"],
     ]
     assert table(api_server, "fj", namespace, "--output=wide") == [
-        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "GPUS", "ATTEMPT", "REASON", "WAITING"],
+        ["NAME", "STATE", "ROUNDS", "CLIENTS", "METRIC", "AGE", "GPUS", "ATTEMPT", "REASON", "WAITING", "WARNINGS"],
         ["job", "Running", "4/10", "20/20", "accuracy", "0.9120", "3/20", "2", "RoundInProgress", "a:", "GPU"],
     ]
 

@@ -71,15 +71,14 @@ def test_valid_and_invalid_warm_start_sources(cluster, home):
         cluster.submit(home, a_job(name, rounds=1, clients=1, model=model, **rest))
 
     cluster.until_phase(home, "again", "Complete")
+    cluster.until_phase(home, "best", "Complete")
     cluster.until_phase(home, "claim", "Complete")
-    statuses = {name: cluster.until_phase(home, name, "Failed") for name in ("best", "gone", "other")}
+    statuses = {name: cluster.until_phase(home, name, "Failed") for name in ("gone", "other")}
 
     assert {name: status["reason"] for name, status in statuses.items()} == {
-        "best": "InitialModelLost",
         "gone": "InitialModelLost",
         "other": "ArchitectureMismatch",
     }
-    assert "has no best model" in statuses["best"]["message"]
     assert "does not keep the checkpoint of round 9" in statuses["gone"]["message"]
     assert "does not fit the model" in statuses["other"]["message"]
     # No pod of the job that begins with the other's model has credentials of the other job.

@@ -569,6 +569,8 @@ class RoundRecord(Answer):
     """What the algorithm reports."""
     is_zero_total: bool = Field(default=False, exclude_if=is_absent)
     """With secure sums and without noise: true if the updates add up to zero. No party tells that of its own."""
+    overflow: Line | None = Field(default=None, exclude_if=is_absent)
+    """A tensor of the model with a value that its type, float16, cannot hold."""
     negative_variances: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
     """The first of the description's possible variances that the strategy has taken below zero."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)

@@ -1,6 +1,7 @@
-"""The hints after a run whose best round is not its last, and `fedjob try` with the evaluator's data."""
+"""The result of a run whose best round is not its last, and `fedjob try` with the evaluator's data."""
 
 import hashlib
+import json
 import shlex
 
 import numpy as np
@@ -65,7 +66,7 @@ def call(*arguments):
 def test_the_suggested_command_exports_the_best_model(finished, monkeypatch):
     folder, lines = finished
     monkeypatch.chdir(folder)
-    assert any(line.startswith("best: round 2 (distance 0") and line.endswith("last round, 3") for line in lines)
+    assert "best: round 2 is the result; --checkpoint final selects round 3" in lines
     (command,) = [line for line in lines if "model pull" in line]
     done = call(*shlex.split(command)[1:])
     assert "(round 2, safetensors)" in done.stdout
@@ -74,16 +75,14 @@ def test_the_suggested_command_exports_the_best_model(finished, monkeypatch):
     assert f"digest: sha256:{digest}\n" in done.stdout
 
 
-def test_commands_that_take_the_last_model_name_the_best(finished, monkeypatch):
+def test_every_command_takes_the_best_model_unless_it_is_asked_for_the_last(finished, monkeypatch):
     monkeypatch.chdir(finished[0])
-    pulled = call("model", "pull", "runs/walk", "--format", "npz")
-    assert (
-        f"digest: {Folder(finished[0] / 'runs' / 'walk').status().model.digest} (of the checkpoint that was exported)\n"
-        in pulled.stdout
-    )
-    for done in (pulled, call("model", "show", "runs/walk")):
-        assert "the best one is from round 2" in done.stderr
-    assert not call("model", "pull", "runs/walk", "--checkpoint", "final").stderr
+    status = Folder(finished[0] / "runs" / "walk").status()
+    for command in (("model", "pull", "runs/walk", "--format", "npz"), ("model", "show", "runs/walk")):
+        assert status.best.digest in call(*command).stdout
+    report = json.loads(call("report", "runs/walk", "-o", "json").stdout)
+    assert (report["round"], report["metrics"]["overall"]) == (2, {"distance": 0})
+    assert status.model.digest in call("model", "pull", "runs/walk", "--checkpoint", "final").stdout
 
 
 def test_a_trial_evaluates_on_the_evaluators_data_if_the_client_has_none(tmp_path):

@@ -43,8 +43,8 @@ class Model(Mapping[str, NDArray[Any]]):
     def __init__(self, source: ResultSource, which: str | None) -> None:
         self._job = source.load()
         check_has_model(source, self._job)
-        continues_volume = self._job.status.volume is not None
-        if which == "best" and continues_volume and not self._job.status.best:
+        reads_volume = self._job.spec.aggregator.storage.read_only
+        if which in (None, "best") and reads_volume and not self._job.status.best:
             # The objective of the job that wrote the volume may be unknown, but its log marks each new best round.
             best_rounds = [record.round for record in source.rounds(self._job) if record.best]
             if best_rounds:

@@ -167,8 +167,7 @@ class Run:
         """Read and verify a model: `"final"`, `"best"`, or the number of a round whose model is kept.
 
         Args:
-            checkpoint: The model to read. Default: the final one; for boosted trees, the best one if the job has an
-                objective.
+            checkpoint: The model to read. Default: the best one, which without an objective is the final one.
             client: Name or index of a client, for its [personal model](../training/personal-models.md).
             alone: With `client`: read the model that the client has trained alone, its local baseline.
             state_dir: With `client`: the client's state directory, such as a copy of its volume. Default: the directory
@@ -230,7 +229,7 @@ class Run:
             )
             which = None if checkpoint is None else str(checkpoint)
             if export_of(self._source.load()).predicts_from_report:
-                chooses_model = which not in (None, "final") or model is not None or trainer_path is not None
+                chooses_model = which not in (None, "best", "final") or model is not None or trainer_path is not None
                 return column_records(job_predictions(self._source, wanted, chooses_model=chooses_model), inputs)
             result, names = prediction(self._source, wanted, which=which, code=code, model=_model_input(model))
         index = input_index(inputs)

@@ -1,32 +1,32 @@
 """The commands `fedjob model show`, `model pull` and `verify`: they call the library, and print text or JSON."""
 
-import sys
 from pathlib import Path
 from typing import Any
 
 from fedjob._api.run import Run
-from fedjob._cli.output import answer, say, wants_json
+from fedjob._cli.output import answer, wants_json
 from fedjob._local.locations import Location
 from fedjob._results.adapter import WEIGHTS
-from fedjob._results.models import best_round, check_has_model, choose_round, read_model
+from fedjob._results.models import check_has_model, choose_round, read_model
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
 from fedjob._results.workload import FolderFormat, all_exports, workload_formats
-from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
 
 
 def show_model(source: Source) -> None:
-    """Print round, digest and tensors of the newest model.
+    """Print round, digest and tensors of the job's result.
 
     Raises:
         FedjobError: If there is no model, or its digest is wrong.
     """
     job = source.load()
     check_has_model(source, job)
-    number = choose_round(job, "final")
-    assert job.status.model is not None
-    digest = job.status.model.digest
+    number = choose_round(job, None)
+    result = resulting_model(job)
+    assert result is not None
+    digest = result.digest
     data, path, header = read_model(source, job, number, digest)
     metadata = dict(header.metadata)
     tensors = header.schema.tensors
@@ -52,12 +52,6 @@ def show_model(source: Source) -> None:
         lines += summary
     lines += [f"  {item.name}  {item.dtype}  {'x'.join(map(str, item.shape)) or 'scalar'}" for item in tensors]
     answer(document, *lines)
-    _mention_best_round(job, "`fedjob model pull --checkpoint best` exports it")
-
-
-def _mention_best_round(job: FederatedJob, remedy: str) -> None:
-    if best := best_round(job):
-        say(f"note: this is the last model, and the best one is from {best}; {remedy}", stream=sys.stderr)
 
 
 def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
@@ -79,8 +73,6 @@ def pull(source: Source, *, which: str | None, kind: str, file: Location | None,
         f"digest: {model.digest}{'' if is_checkpoint else ' (of the checkpoint that was exported)'}",
         f"card: {card}",
     )
-    if which is None and whose.get("client") is None:
-        _mention_best_round(model._job, "add --checkpoint best to export it")  # noqa: SLF001 - saves a second request
 
 
 def verify(source: Source) -> None:

@@ -64,13 +64,10 @@ def _predict(
     source: Source, inputs: Inputs, which: str | None, trainer_path: Path | None, model: Path | None, *, as_csv: bool
 ) -> None:
     if export_of(source.load()).predicts_from_report:
-        chooses_model = which not in (None, "final") or bool(model or trainer_path)
+        chooses_model = which not in (None, "best", "final") or bool(model or trainer_path)
         _show_columns(job_predictions(source, inputs, chooses_model=chooses_model), as_csv=as_csv)
         return
     code = Code(trainer_path.resolve()) if trainer_path else None
-    if which == "final":
-        # For most jobs this gives None, the default model, so that their model servers can still answer.
-        which = export_of(source.load()).final_checkpoint
     reply, names = prediction(source, inputs, which=which, code=code, model=model)
     notes: list[str] = list(reply.get("notes") or ())
     if reply.get("scale") == LOG_HAZARD_RATIO:

@@ -11,7 +11,7 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._results.algorithm_results import final_results
 from fedjob._results.description import results_line
 from fedjob._results.loading import loading_lines
-from fedjob._results.models import best_round, manifest_folder
+from fedjob._results.models import manifest_folder
 from fedjob._results.report import read_report
 from fedjob._results.workload import export_of
 from fedjob_operator._adapters.local import trainer_libraries
@@ -26,6 +26,7 @@ from fedjob_operator._report.algorithm_results import result_lines
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Outcome
+from fedjob_protocol.aggregator_api import checkpoint_name
 
 
 def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:
@@ -49,21 +50,18 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
         lines += export_of(job).result_lines(read_report(folder))
         return [*lines, f"digest: {status.model.digest}", "next:", f"  {_command(folder, 'report')}"]
     failed_untrained = has_failed and status.rounds.committed <= 0
-    if status.model is None or status.model.path is None or failed_untrained:
+    result = resulting_model(job)
+    if result is None or failed_untrained:
         return lines
-    model = folder.path / leader_folder(job) / status.model.path
     results = final_results(folder, job)
     lines += result_lines(results)
     if _can_predict(job):
-        lines.append(f"model: {model}")
-    lines.append(f"digest: {status.model.digest}")
-    chosen = resulting_model(job)  # the one that commands use by default; for boosted trees, the best
-    if chosen and chosen.round != status.model.round:
-        later = export_of(job).later_rounds
-        lines.append(f"best: round {chosen.round}; report, predict and model pull leave out {later}")
-    elif _can_predict(job) and (best := best_round(job)):
-        last = f"the model above is from the last round, {status.model.round}"
-        lines.append(f"best: {best}, which --checkpoint best selects; {last}")
+        lines.append(f"model: {folder.path / leader_folder(job) / checkpoint_name(result.round)}")
+    lines.append(f"digest: {result.digest}")
+    if result.round != status.rounds.committed:
+        lines.append(
+            f"best: round {result.round} is the result; --checkpoint final selects round {status.rounds.committed}"
+        )
     page = f"page: {_command(folder, 'open')}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
 
@@ -91,13 +89,12 @@ def _next_steps(job: FederatedJob, folder: RunFolder, *, has_results: bool) -> l
 
 
 def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
-    """Return the commands that suit the job's kind of model, for its best round if that is not the default."""
-    checkpoint = ["--checkpoint", "best"] if best_round(job) else []
+    """Return the commands that suit the job's kind of model."""
     show = f"  {_command(folder, 'model', 'show')}"
-    predict = f"  {_command(folder, 'predict', *checkpoint)}"
+    predict = f"  {_command(folder, 'predict')}"
 
     def pull(*options: str) -> str:
-        return f"  {_command(folder, 'model', 'pull', *options, *checkpoint)}"
+        return f"  {_command(folder, 'model', 'pull', *options)}"
 
     group = job.spec.client_groups[0]
     has_data = needs_evaluator(job) or group.external is None  # this machine has examples to predict
@@ -109,7 +106,7 @@ def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
         pull_folder = pull("--format", suggested.format, "--file", f"{name}/")
         return [predict, pull_folder] if has_data else [pull_folder]
     if group.trainer is None:
-        return [show, predict if has_data else pull()]
+        return [show, predict if has_data and not has_personal_layers else pull()]
 
     description = next((record.description for record in folder.rounds(job, limit=1)), None)
     is_torch_module = description is not None and description.loading is not None

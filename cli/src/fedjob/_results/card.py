@@ -14,6 +14,7 @@ from fedjob_operator._api.examples import examples_kind, spelt_classes
 from fedjob_operator._api.resolve import algorithm_name
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.conditions import all_warnings
 from fedjob_operator._report.job_results import named_survey
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.settings import shown_arguments
@@ -46,6 +47,7 @@ def model_card(
         "isBest": status.best is not None and status.best.round == round_number,
         "metrics": dict(record.metrics or {}) if record else {},
         "examples": record.examples if record and counts_examples(job) else None,
+        "warnings": [{"reason": warning.reason, "message": warning.message} for warning in all_warnings(status)],
         **_privacy(job, record, records),
         **_code(job),
         "tensors": {name: {"dtype": str(array.dtype), "shape": list(array.shape)} for name, array in arrays.items()},

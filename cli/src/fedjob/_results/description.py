@@ -21,7 +21,6 @@ from fedjob._federation.findings import by_finding
 from fedjob._local.folder import RunFolder
 from fedjob._observer import warn
 from fedjob._results.disruptions import with_disruptions
-from fedjob._results.models import best_round
 from fedjob._results.progress import client_list, recovery_line, rounded, seconds_left, slow_round, training_lines
 from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
@@ -37,6 +36,7 @@ from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.scheduling.disruptions import stop_message, stop_verdict
 from fedjob_operator._core.state.clients import clients_per_pod, indexed_title
 from fedjob_operator._core.state.conditions import is_finished
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._codes.reasons import HEALTHY, Reason
 from fedjob_protocol._federation.jobs import Verdict
@@ -173,11 +173,7 @@ def _next_step(job: FederatedJob, target: str) -> str:
     has_personal_layers = bool(job.spec.model.exclude)
     if folder and not has_personal_layers:
         step = step.replace("model pull NAME", f"model pull NAME --format {folder.format}")
-    best = best_round(job) if is_complete else None
-    if best is None:
-        return step.replace("NAME", target)
-    step = step.replace("`.", " --checkpoint best`.").replace("NAME", target)  # at the end of the command
-    return f"{step} The best is from {best}."
+    return step.replace("NAME", target)
 
 
 def _is_on_cluster(job: FederatedJob) -> bool:
@@ -405,7 +401,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     lost = f"; lost: {client_list(job, status.clients.lost_indices)}" if status.clients.lost_indices else ""
     if silent := [entry.client for entry in status.clients.silent or ()]:
         lost += f"; silent: {client_list(job, silent)}"
-    better = f"; the best is from {other}" if (other := best_round(job)) else ""
+    result = resulting_model(job)
     state = described.state
     if described.reason not in {None, state}:
         state += f" ({described.reason})"
@@ -428,7 +424,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         *utilization_lines(job),
         (
             "model" if yields_model(job.spec) else "digest",
-            f"round {status.model.round}, {status.model.digest}{better}" if status.model else "",
+            f"round {result.round}, {result.digest}" if result else "",
         ),
         ("results", results_line(job)),
         *(("warning", warning) for warning in described.warnings),

@@ -15,12 +15,11 @@ from fedjob._local.checkout import check_has_files, git_of
 from fedjob._local.code import CODE_FOLDER_ANNOTATION
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION
 from fedjob._observer import option
-from fedjob._results.progress import rounded
 from fedjob._results.source import ResultSource
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import better_model, resulting_model
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.state_dict import as_type, unpacked, with_aliases
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -52,7 +51,7 @@ def code_folder(job: FederatedJob) -> Path:
 
 
 def choose_round(job: FederatedJob, which: str | None) -> int:
-    """Return the round of the model that ``best``, ``final`` or a number selects; by default, the report's.
+    """Return the round of the model that ``best``, ``final`` or a number selects; by default, the best.
 
     Raises:
         FedjobError: If there is no such model.
@@ -61,27 +60,16 @@ def choose_round(job: FederatedJob, which: str | None) -> int:
     name = job.metadata.name
     if status.model is None:
         raise ResultError(f"job {name} has no model yet: it is {status.phase}")
-    if which is None:
-        default = resulting_model(job) or status.model
-        return default.round
+    if which is None or which == "best":
+        if (result := resulting_model(job)) is None:
+            raise ResultError(f"job {name} has diverged, so it has no result; the checkpoint final is its last model")
+        return result.round
     if which == "final":
         return status.model.round
-    if which == "best":
-        if status.best is None:
-            raise ResultError(f"job {name} has no best model: no objective was evaluated; use final")
-        return status.best.round
     is_round_number = which.isascii() and which.isdigit() and len(which) < 10
     if not is_round_number:
         raise UsageError(f"{which!r} is neither best nor final nor the number of a round")
     return int(which)
-
-
-def best_round(job: FederatedJob) -> str | None:
-    """Name the best round with its metric, if commands take another one by default."""
-    if (best := better_model(job)) is None:
-        return None
-    metric = f" ({job.spec.objective.metric} {rounded(best.value)})" if job.spec.objective else ""
-    return f"round {best.round}{metric}"
 
 
 def read_model(source: ResultSource, job: FederatedJob, number: int, digest: str | None) -> tuple[Block, str, Header]:

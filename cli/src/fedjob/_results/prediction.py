@@ -22,7 +22,7 @@ from fedjob._local.code import CHECKOUT_FOLDER, MODULES_FOLDER, Code
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
 from fedjob._local.programs import start_predictor
-from fedjob._observer import observer, option, warn
+from fedjob._observer import observer, option
 from fedjob._results.inputs import Inputs
 from fedjob._results.models import check_has_model, choose_round, manifest_folder
 from fedjob._results.own_model import identified
@@ -91,7 +91,7 @@ def _answer(
         if inputs.are_samples:
             other = option("--text" if examples_kind(job) == TEXTS else "--image")
             raise UsageError(f"use {option('--inputs')} or {other}; only local runs have held-out examples")
-        wants_default_model = which is None and model is None
+        wants_default_model = which in (None, "best") and model is None
         if job.spec.serve.replicas and wants_default_model:
             return _predict_on_server(ClusterJob(source.cluster, source.name), job, inputs)
     if model is None:
@@ -115,9 +115,9 @@ def _predict_here(
         if digest is None:
             raise ResultError(f"the round log of {source.target} has no round {model!r}")
         if owner is None and (exclude := job.spec.model.exclude):
-            message = f"{', '.join(exclude)} were kept on the clients and are untrained here"
+            message = f"{', '.join(exclude)} stayed at the clients, so the job's model cannot predict"
             remedy = f"pull a client's model with {option('--client')}, and pass it as {option('--model')}"
-            warn(f"note: spec.model.exclude: {message}; {remedy}")
+            raise UsageError(f"spec.model.exclude: {message}; {remedy}")
         if code and code.git:
             code = fetched(code.git)
         trainer_path = code.write(scratch) if code else None

@@ -16,7 +16,7 @@ from fedjob_operator._api.status import ClientProgress, FederatedJobStatus, Rece
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_title, member_name, own_name, pod_title
-from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._core.state.conditions import TERMINAL, all_warnings
 from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
 from fedjob_operator._report.privacy import epsilon_text
 from fedjob_protocol._codes.errors import shortened
@@ -183,8 +183,7 @@ def _findings(status: FederatedJobStatus) -> list[str]:
     survey = status.survey or status.columns
     if survey:
         lines += [f"note: {note}" for note in survey.notes]
-        lines += [f"warning: {warning}" for warning in survey.warnings]
-    lines += [f"warning: {warning.message}" for warning in status.warnings or ()]
+    lines += [f"warning: {warning.message}" for warning in all_warnings(status)]
     if status.federation and status.federation.message:
         lines.append(f"warning: {status.federation.message}")
     return lines

@@ -21,6 +21,7 @@ from fedjob._manifest.fields import fields_of
 from fedjob._observer import observed_thread, observer, warn
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50
@@ -293,7 +294,7 @@ class Tracking:
         self._send_new_rounds()
         job = self._folder.load()
         model = None
-        if kept := job.status.best or job.status.model:
+        if kept := resulting_model(job):
             with suppress(FedjobError):  # it was deleted
                 model = self._folder.checkpoint(job, kept.round)
         self._for_each_tracker(lambda tracker: tracker.finish(job, model))

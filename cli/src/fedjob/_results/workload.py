@@ -80,11 +80,6 @@ class WorkloadExport:
     """The workload's formats by the value of ``--format``, besides safetensors, npz and pt."""
     remedies: ClassVar[Mapping[Reason, str]] = {}
     """The advice of `fedjob describe` by the cause of a failure, where the usual advice does not fit."""
-    later_rounds: ClassVar[str] = "the later rounds"
-    """The name for what the job's result lacks, if its rules choose an earlier model than the last."""
-    final_checkpoint: ClassVar[str | None] = None
-    """The meaning of `fedjob predict --checkpoint final`. ``None`` is the default model, which model servers may
-    provide. A workload whose default is not the last round sets ``"final"``."""
     results_name: ClassVar[str] = "the results"
     """The name for what `result_lines` prints."""
     predicts_from_report: ClassVar[bool] = False

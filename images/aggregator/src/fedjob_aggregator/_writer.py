@@ -364,7 +364,9 @@ class Writer:
                 results=checkpoint.results if checkpoint else (),
                 description=description,
                 spending=self.budget.spending(attempt.spec, attempt.round, attempt.folded),
-            ).model_copy(update=warning_fields | {"meanings": meanings})
+            ).model_copy(
+                update=warning_fields | {"meanings": meanings, "overflow": checksummer and checksummer.overflow}
+            )
 
         watch = checksummer.feed if checksummer else None
         base = attempt.spec.base

@@ -245,9 +245,11 @@ def evaluates_apart(spec: FederatedJobSpec) -> bool:
 
 
 def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
-    """Return who evaluates: the clients instead of an evaluator if only they have tables, images or texts."""
+    """Return who evaluates: the clients instead of an evaluator if only they have the data or the whole model."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
+    if spec.model.exclude and spec.evaluation.modes:
+        return (EvaluationMode.CLIENTS,)
     has_shared_file = spec.data is not None and (spec.data.path or spec.data.claim_name) is not None
     evaluator_has_data = spec.evaluation.data is not None or has_shared_file
     if not spec.evaluation.modes or evaluator_has_data:

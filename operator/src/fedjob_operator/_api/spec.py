@@ -56,8 +56,9 @@ class JobCheckpoint(Message):
 
     name: Label
     """Name of the other job."""
-    checkpoint: Checkpoint = Checkpoint.FINAL
-    """The checkpoint: Best (by its objective), Final (the newest) or Round. Default Final."""
+    checkpoint: Checkpoint = Checkpoint.BEST
+    """The checkpoint: Best (that job's result: the best by its objective, or without one the newest), Final (the
+    newest) or Round. Default Best."""
     round: RoundNumber | None = None
     """Number of the round; required for checkpoint Round, and only allowed there."""
 
@@ -490,8 +491,8 @@ class FederatedJobSpec(Message):
     """Evaluation of models. Immutable except for deadline, GPUs and template. Default: by an evaluator after every
     round."""
     objective: Objective | None = None
-    """The metric to optimize. It determines the best model, from which training restarts once if it diverges.
-    Immutable. Default: the newest model counts, and divergence is not detected."""
+    """The metric to optimize. It determines the best model, which is the job's result, and from which training
+    restarts once if it diverges. Immutable. Default: the result is the newest model."""
     stop: Stop | None = None
     """Conditions to stop before the last round; require an objective. May be changed. Default: none."""
     suspend: Bool = False

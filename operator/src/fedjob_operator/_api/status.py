@@ -354,6 +354,8 @@ class Summary(Answer):
     """Held and requested GPUs, such as 20/20."""
     waiting: Text | None = None
     """The sites of a federation that do not train, and what each waits for, such as `north: GPU`."""
+    warnings: Text | None = None
+    """The names of the job's warnings. `Data` stands for those about the clients' files."""
 
 
 class BaselineStatus(Answer):
@@ -380,6 +382,8 @@ class BestModel(Answer):
     """Round of the model."""
     value: Number
     """Value of the objective's metric."""
+    examples: Counter | None = None
+    """With `model.exclude`: the examples behind the value. A round in which more clients evaluate replaces it."""
     digest: Digest
     """Digest of its checkpoint."""
 
@@ -433,12 +437,18 @@ class Recovery(Answer):
 
 
 class Divergence(Answer):
-    """State of the detection of divergence, for jobs with an objective."""
+    """State of the detection of divergence."""
 
+    metric: Text | None = None
+    """Name of the loss that is watched."""
+    first_loss: Number | None = None
+    """Its first value."""
+    last_loss: Number | None = None
+    """Its newest value, if that is finite."""
     lowest_loss: Number | None = None
     """Lowest loss so far."""
     rounds: NumClients = 0
-    """Evaluated models in a row with a loss over ten times the lowest; a loss that is not finite counts as three."""
+    """Losses in a row that were too high. Three are a divergence."""
     recovery: Recovery | None = None
     """The round that began from the best model, if any."""
 
@@ -800,7 +810,7 @@ class FederatedJobStatus(Answer):
     last_improvement: BestModel | None = None
     """The last model that improved by more than stop.minDelta; stop.patienceRounds count from there."""
     divergence: Divergence | None = None
-    """State of the detection of divergence; unset before the first evaluation."""
+    """State of the detection of divergence; unset before the first loss."""
     model: CommittedModel | None = None
     """The newest committed model."""
     model_size: ModelSize | None = Field(default=None, exclude_if=is_absent)

@@ -10,7 +10,6 @@ from typing import Any, ClassVar, Literal
 
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
 from fedjob_operator._api.types import Document
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
@@ -68,9 +67,6 @@ class WorkloadRules:
         """Return the number of rounds that progress is measured against; ``None`` if it is not known in advance."""
         return spec.rounds
 
-    def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
-        """Return the model that the report describes, and that commands take by default."""
-        return status.model
 
 
 def built_in_model_name(spec: FederatedJobSpec) -> str | None:

@@ -96,7 +96,7 @@ from fedjob_operator._core.state.sites import num_gone, with_awaited
 from fedjob_operator._core.steps.absence import heed_absence
 from fedjob_operator._core.steps.budget import with_committed_epsilon
 from fedjob_operator._core.steps.csv_columns import compare_columns
-from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss
+from fedjob_operator._core.steps.divergence import diverges, final_divergence
 from fedjob_operator._core.steps.held_up import with_wait_reason
 from fedjob_operator._core.steps.intents import intend, recover
 from fedjob_operator._core.steps.progress import without_stale_progress
@@ -406,8 +406,8 @@ def _complete(context: Context, status: FederatedJobStatus, reason: Reason, mess
     if traits(context.spec).stops_itself:
         # Such an algorithm ends the job in its last round. It only gets here if spec.rounds was lowered meanwhile.
         return failed(context, status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
-    if loss := last_non_finite_loss(status):
-        return failed(context, status, Reason.DIVERGED, f"{loss} is not finite in the last round")
+    if divergence := final_divergence(context.spec, status):
+        return failed(context, status, Reason.DIVERGED, divergence)
     if ends_untrained(status):
         return failed(context, status, Reason.MODEL_UNCHANGED, UNTRAINED)
     return Step(status=finish(status, failed=False, reason=reason, message=message, now=context.now))

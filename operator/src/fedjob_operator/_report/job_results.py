@@ -72,21 +72,20 @@ class JobResults:
     tensors: Mapping[str, Any]
     """The tensors of the final model; empty for a job without a survey."""
     later: Sequence[RoundRecord] = ()
-    """The records after the final model's, if a workload's result is not its last round."""
+    """The records after the final model's, if the best round is not the last."""
 
     @classmethod
     def of(cls, job: FederatedJob, records: Sequence[RoundRecord], model: Block | None) -> Self:
         """Return the facts; ``model`` is the file of the `resulting_model`, if the job has tables."""
-        if model is None:
-            preparation = None
-            survey = records[0].survey if examples_kind(job) else None
-            if survey:  # the preparation of images or texts is only their classes, which follow from the survey
-                _, preparation = pool(survey.sites, model=None)
-            return cls(job=job, records=records, preparation=preparation, tensors={})
-        tensors, metadata = decode(model)
         final = resulting_model(job)
         end = final.round + 1 if final else len(records)
-        preparation = preparation_of(metadata)
+        tensors: Mapping[str, Any] = {}
+        preparation = None
+        if model is not None:
+            tensors, metadata = decode(model)
+            preparation = preparation_of(metadata)
+        elif examples_kind(job) and records[0].survey:  # their preparation is only the classes, which the survey has
+            _, preparation = pool(records[0].survey.sites, model=None)
         return cls(job=job, records=records[:end], later=records[end:], preparation=preparation, tensors=tensors)
 
     def name_of(self, client: int) -> str:

@@ -30,7 +30,7 @@ def history(results: JobResults, names: Collection[str]) -> tuple[RoundMetrics, 
     # The initial model of a table may predict one class for all rows, and its accuracy would count that class.
     records = results.records[1:] if has_tables else results.records
     rounds = []
-    for record in records:
+    for record in (*records, *results.later):
         metrics = round_metrics(record, names, min_count)
         if metrics:
             rounds.append(RoundMetrics(round=record.round, metrics=metrics))
@@ -51,7 +51,7 @@ def _losses(results: JobResults) -> Iterator[RoundMetrics]:
     if hides_total:
         return
     min_count = min_cell(sites)
-    for record in results.records[1:]:
+    for record in (*results.records[1:], *results.later):
         losses = ((training_loss(update.metrics), update.examples) for update in counted_updates(record))
         told = [(loss, examples) for loss, examples in losses if loss is not None]
         is_partial = len(told) < len(sites)

@@ -141,7 +141,7 @@ def _has_rare_class(evaluation: ClientEvaluation, min_count: int) -> bool:
 
 
 def rounded(value: float) -> float:
-    """Round a metric to three decimals, or below 0.1 to three digits. An exact fraction reveals its denominator."""
-    if abs(value) >= 0.1:
+    """Round a metric as the report prints it, so that it is rounded once. An exact fraction reveals its denominator."""
+    if abs(value) >= 0.001:
         return round(value, 3)
-    return float(f"{value:.3g}")
+    return float(f"{value:.2g}")

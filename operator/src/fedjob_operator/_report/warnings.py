@@ -12,11 +12,10 @@ from typing import Final
 
 from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.state.sites import site_indices
+from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._messages.script_warnings import SCRIPT_WARNINGS
-from fedjob_protocol._records.provenance import Discrepancy
 from fedjob_protocol._statistics.comparison import Comparison, may_compare
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.summary import Basis
@@ -33,38 +32,22 @@ Older sites say "held out" even of training rows."""
 def round_warnings(results: JobResults) -> Iterator[str]:
     """Yield the warnings about the course of the job, and about the sites that took part in it."""
     final = results.final
-    if final.fit is None:  # trained for a number of rounds, not fitted until convergence
-        yield from _better_round(results)
-    elif final.fit.state is not FitState.CONVERGED:
+    if final.fit is not None and final.fit.state is not FitState.CONVERGED:
         yield "the job stopped before the fit had converged, so there are no coefficients"
-    for record in results.records:
-        for _, message in regression_warnings(record):
-            yield message
+    of_fit = [warning for record in results.records for warning in regression_warnings(record)]
+    yield from (message for _, message in of_fit)
     if final.evaluation_problem:
         problem = _FEW_ROWS.sub(f"too few {results.unit} to evaluate", final.evaluation_problem)
         yield f"the evaluation is incomplete: {problem}"
-    for warning in results.job.status.warnings or ():
-        if warning.reason in {*Discrepancy, *SCRIPT_WARNINGS}:  # such as changed data, or metrics of other weights
-            yield warning.message
+    # The status may shorten the warnings about a fit or a study, which the report has in full.
+    in_full = {*dict(of_fit), status_rules_of(results.job.spec).result_warning_reason}
+    yield from (warning.message for warning in results.job.status.warnings or () if warning.reason not in in_full)
     yield from _absent_sites(results)
     has_summary_per_site = results.survey.basis is None
     if has_summary_per_site:
         yield from _partly_included_sites(results)
     elif results.survey.basis is Basis.TOTALS:
         yield from _total_warnings(results)
-
-
-def _better_round(results: JobResults) -> Iterator[str]:
-    """Warn if an earlier model was the best. On images or texts, a final model that is as good needs no warning."""
-    final = results.final
-    best = results.job.status.best
-    if best is None or best.round == final.round:
-        return
-    objective = results.job.spec.objective
-    final_metrics = final.metrics or {}
-    is_tied = objective is not None and final_metrics.get(objective.metric) == best.value
-    if not (results.has_examples and is_tied):
-        yield f"this report describes the model of round {final.round}; the objective was best in round {best.round}"
 
 
 def _absent_sites(results: JobResults) -> Iterator[str]:

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.resolve import (
     clients_per_round,
@@ -24,7 +25,7 @@ from fedjob_operator._api.resolve import (
     over_select,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
-from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint
+from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.group_training import group_training_contradictions
@@ -41,6 +42,10 @@ from fedjob_protocol.config import DataOverride, Device, Partition, PartitionSch
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 
 _ROUND_POLICY: Final = "spec.roundPolicy"
+NO_PERSONAL_EVALUATOR: Final = "the evaluator lacks the personal layers of model.exclude; set it to [Clients]"
+NO_PERSONAL_SERVERS: Final = (
+    "must be 0, since servers lack the personal layers of model.exclude; use `fedjob model pull --client`"
+)
 
 
 def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
@@ -255,6 +260,16 @@ def _evaluation_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem("spec.evaluation.modes", f"{mode} is listed {times} times")
     if spec.objective is not None and not spec.evaluation.modes:
         yield Problem("spec.objective", "needs evaluation, but spec.evaluation.modes is empty")
+    if message := reversed_objective(spec):
+        yield Problem("spec.objective.mode", message)
+    if spec.model.exclude:
+        asks_for_evaluator = len(spec.evaluation.modes) > 1 or (
+            spec.evaluation.data is not None and EvaluationMode.EVALUATOR in spec.evaluation.modes
+        )
+        if asks_for_evaluator:
+            yield Problem("spec.evaluation.modes", NO_PERSONAL_EVALUATOR)
+        if spec.serve.replicas:
+            yield Problem("spec.serve.replicas", NO_PERSONAL_SERVERS)
     if spec.stop is not None and spec.objective is None:
         if spec.stop.target is not None:
             yield Problem("spec.stop.target", "needs spec.objective, which selects the metric")

@@ -236,7 +236,10 @@ def _client_privacy_problems(spec: FederatedJobSpec, settings: Differential) -> 
     if EvaluationMode.CLIENTS in evaluation_modes(spec):
         leak = "their exact metrics would defeat differential privacy for clients"
         is_implied = evaluation_modes(spec) != spec.evaluation.modes  # the manifest does not ask for this mode itself
-        if spec.evaluation.data is None and is_implied:
+        if spec.model.exclude:
+            message = f"only the clients have the personal layers of model.exclude, but {leak}; set it to []"
+            yield Problem("spec.evaluation.modes", message)
+        elif spec.evaluation.data is None and is_implied:
             message = f"the clients would evaluate, as only they have tables, but {leak}; set it to []"
             yield Problem("spec.evaluation.modes", f"{message}, or give the evaluator a file in spec.evaluation.data")
         else:

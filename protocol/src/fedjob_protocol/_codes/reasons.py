@@ -607,7 +607,7 @@ class Reason(StrEnum):
     )
     DIVERGED = (
         "Diverged",
-        "The training diverged for the second time, or its final loss is not finite. The best model is kept.",
+        "The loss has grown tenfold or is not finite, or a weight has outgrown float16. The best model is kept.",
         (
             "Start a new job with a lower `learningRate`, from the best model if there is one: `initFrom`, "
             "`checkpoint: Best`."

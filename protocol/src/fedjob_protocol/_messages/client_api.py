@@ -91,6 +91,8 @@ class TrainTask(ModelTask):
 
     config: TrainingConfig
     destination: Destination
+    best_round: RoundNumber | None = None
+    """As in `StepTask`."""
 
     @property
     def settings(self) -> object:

@@ -137,7 +137,7 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
         answers = self._limited([self._recorded(index, view) for index, view in views.items()])
         result = combined([*answers, *failed], state.absent, takes_mean=self.takes_mean)
         if self.takes_mean:
-            result = _over_all_examples(result, list(views.values()))
+            result = _over_all_examples(result, [view for view in views.values() if view.examples != 0])
         return replace(state, result=result)
 
     def _recorded(self, index: int, view: EvaluationView) -> ClientEvaluation:

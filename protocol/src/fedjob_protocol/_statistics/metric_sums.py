@@ -35,7 +35,7 @@ class MetricTotals(NamedTuple):
 def metric_figures(view: EvaluationView) -> dict[str, int]:
     """Return one client's part of the vector."""
     weight = 1 if view.examples is None else view.examples
-    figures = {"clients": 1}
+    figures = {"clients": min(weight, 1)}
     for name in non_finite_metrics(view.message):
         figures[f"lost/{name}"] = min(weight, 1)  # a client without examples does not spoil the metric
     for name, value in view.metrics.items():
@@ -44,7 +44,7 @@ def metric_figures(view: EvaluationView) -> dict[str, int]:
         else:
             figures[f"lost/{name}"] = 1
     if view.sums and view.sums.keys() <= NAMES:
-        figures["pooled"] = 1
+        figures["pooled"] = figures["clients"]
         figures |= {f"sum/{name}": total for name, total in view.sums.items()}
     return figures
 
@@ -87,7 +87,7 @@ def metric_totals(totals: Mapping[str, int]) -> MetricTotals:
     for name, weight in entries_of("weight/").items():
         if weight > 0 and name not in not_finite:
             means[name] = totals[f"mean/{name}"] / (weight * ONE)
-    all_have_sums = totals["pooled"] == totals["clients"]
+    all_have_sums = 0 < totals["pooled"] == totals["clients"]
     if not all_have_sums:
         return MetricTotals(metrics=means, sums=None, not_finite=not_finite)
     sums = {name: totals[f"sum/{name}"] for name in _with_zeros(entries_of("sum/"))}

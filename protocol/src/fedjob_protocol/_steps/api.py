@@ -52,6 +52,8 @@ class StepTask(Message):
     """From round 1."""
     seeds: dict[ClientIndex, Seed] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """From round 1, by client: the seed that replaces that of the config."""
+    best_round: RoundNumber | None = None
+    """The round of the best model so far, if clients have models of their own. They keep theirs of that round."""
     guests: dict[ClientIndex, int | None] | None = Field(
         default=None, max_length=MAX_PARTICIPANTS, exclude_if=is_absent
     )

@@ -8,7 +8,6 @@ spec:
   model:
     name: cnn
     parameters: {channels: [16, 32], dropout: 0.1, nested: {deep: [true, null, text]}}
-    exclude: [head.*, "?3"]
     initFrom: {federatedJob: {name: earlier, checkpoint: Round, round: 4}}
     maxBytes: 1000000000
   data:

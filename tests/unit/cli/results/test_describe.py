@@ -81,20 +81,11 @@ def test_the_timeline_has_rounds_failures_and_events_in_order():
     ]
 
 
-@pytest.mark.parametrize(
-    ("best", "remedy"),
-    [
-        (5, "`fedjob model pull j`."),
-        (
-            3,
-            "`fedjob model pull j --checkpoint best`. The best is from round 3 (accuracy 0.7000).",
-        ),
-    ],
-)
-def test_a_complete_job_points_to_its_best_model(best, remedy):
+@pytest.mark.parametrize("best", [3, 5])
+def test_a_complete_job_points_to_its_best_model(best):
     model = BestModel(round=best, value=0.7, digest=chain_digest(best))
     job = a_job().rounds(5).evaluated().objective("accuracy", "Max").committed(5)
     job = job.with_status(best=model, phase=Phase.COMPLETE, reason=Reason.ROUNDS_COMPLETED).build()
     found = description(job, "j", at(0))
-    assert found.remedy == f"Download the model: {remedy}"
-    assert ("the best is from round 3" in dict(facts(job, found))["model"]) == (best == 3)
+    assert found.remedy == "Download the model: `fedjob model pull j`."
+    assert dict(facts(job, found))["model"] == f"round {best}, {chain_digest(best)}"

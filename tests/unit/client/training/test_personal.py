@@ -5,7 +5,7 @@ import os
 import numpy as np
 import pytest
 
-from fedjob_client._training.personal import Folder, Personal, forget_old_jobs
+from fedjob_client._training.personal import Folder, Personal, forget_old_jobs, needed_rounds
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import EvalConfig, TrainConfig, Update
 
@@ -147,3 +147,8 @@ def test_predictions_are_made_with_the_clients_own_layers(store):
     trainer = personal(store)
     train(trainer, 1)
     assert trainer.predict({"body": np.zeros(2, np.float32)}, np.zeros(1)).tolist() == [8]
+
+
+@pytest.mark.parametrize(("best_round", "kept"), [(None, {7}), (2, {2, 7}), (4, {2, 7}), (1, {7})])
+def test_the_layers_of_the_best_round_are_those_of_the_last_training_until_then(best_round, kept):
+    assert needed_rounds([2, 5, 7, 9], 9, best_round) == kept

@@ -10,7 +10,7 @@ from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.divergence import watched
 from fedjob_operator._core.steps.stopping import resulting_model
-from tests.support.builders import a_job, chain_digest
+from tests.support.builders import a_job, chain_digest, record
 from tests.unit.operator.validation.test_privacy_rules import (
     AGE,
     CLIENTS,
@@ -119,5 +119,5 @@ def test_trees_end_with_their_best_model_and_never_restart_from_it():
     best = BestModel(round=3, value=0.5, digest=chain_digest(3))
     other = a_job().rounds(9).evaluated().objective("loss", "Min").committed(9).with_status(best=best)
     job = other.having(**TREES).build()
-    assert (resulting_model(job).round, resulting_model(other.build()).round) == (3, 9)
-    assert watched(job.spec, None, {"loss": 0.5}, None) is None
+    assert resulting_model(job).round == 3
+    assert watched(job.spec, None, record(9, 0, metrics={"loss": 0.5})) is None

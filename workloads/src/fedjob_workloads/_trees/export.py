@@ -75,8 +75,6 @@ class TreeExport(WorkloadExport):
             purpose="for trees", suffix=".xgboost.json", convert=_xgboost_file, convert_in_project=_xgboost_in_project
         )
     }
-    later_rounds = "the later trees"
-    final_checkpoint = "final"  # the default is the best round
 
     @override
     def model_summary(self, checkpoint: Block) -> tuple[dict[str, Any], list[str]]:

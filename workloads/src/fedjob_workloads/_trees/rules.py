@@ -11,11 +11,9 @@ from typing import Any, Final
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
-from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.problems import Problem, comparable_name, field_names
 from fedjob_operator._api.resolve import algorithm_title, data_sections
 from fedjob_operator._api.spec import FederatedJobSpec, Training
-from fedjob_operator._api.status import BestModel, CommittedModel, FederatedJobStatus
 from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._registry.builtin import MODELS
 
@@ -78,8 +76,6 @@ class TreeRules(WorkloadRules):
         for path, data in data_sections(spec).items():
             if data.parameters and data.parameters.get("classWeights"):
                 yield Problem(f"{path}.parameters.classWeights", f"{title} counts all rows alike; remove it")
-        if message := reversed_objective(spec):
-            yield Problem("spec.objective.mode", message)
         if spec.evaluation.gpus:
             yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")
 
@@ -88,11 +84,6 @@ class TreeRules(WorkloadRules):
         if _has_numeric_label(parameters):
             return None
         return f"{super().missing_classes_remedy(parameters)}; to predict a number, list the label in numeric"
-
-    @override
-    def resulting_model(self, status: FederatedJobStatus, /) -> BestModel | CommittedModel | None:
-        """Return the best model, which is the newest without the trees that have made it worse."""
-        return status.best or status.model
 
 
 RULES: Final = TreeRules()

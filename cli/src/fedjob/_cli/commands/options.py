@@ -72,7 +72,7 @@ CHECKPOINT = click.option(
     "--checkpoint",
     "which",
     metavar="best|final|N",
-    help="Model to use: the best, the newest, or the model of round N.  [default: final; best for boosted trees]",
+    help="Model to use: the best, the newest, or the model of round N.  [default: best]",
 )
 
 Function = TypeVar("Function", bound=Callable[..., None])

@@ -81,7 +81,7 @@ def model_group() -> None:
 @TARGET
 @ON_CLUSTER
 def model_show_command(target: str, cluster: "Cluster | None") -> None:
-    """Show round, digest and tensors of the newest model of a run or job."""
+    """Show round, digest and tensors of the resulting model of a run or job."""
     from fedjob._cli.models import show_model
     from fedjob._results.source import results_of
 

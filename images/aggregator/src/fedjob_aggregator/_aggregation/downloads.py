@@ -21,11 +21,14 @@ from fedjob_protocol._numerics.halves import Halves, halved_header
 from fedjob_protocol._numerics.tensors import Digest, DType, Header, parse_header
 from fedjob_protocol._storage.job_folder import file_header
 from fedjob_protocol.aggregator_api import CheckpointInfo, checkpoint_name
+from fedjob_protocol.wire import printable
 
 READ_BYTES: Final = 512 << 10
 """Bytes that are converted at a time, while they are in the cache."""
 SEND_BYTES: Final = 4 << 20
 """Bytes that pass from a thread to the event loop at a time."""
+FLOAT16_OVERFLOW: Final = 65520.0
+"""The smallest value that float16 rounds to infinity."""
 KEPT: Final = 4
 """Checkpoints whose checksums are kept. The store has at most three."""
 
@@ -52,6 +55,8 @@ class Checksummer:
         self._whole = Digest("xxh3-128")
         self._halved = Digest("xxh3-128")
         self._largest = 0.0
+        self.overflow: str | None = None
+        """A tensor with a value that its type, float16, cannot hold."""
 
     def feed(self, block: memoryview) -> None:
         """Take the next bytes."""
@@ -66,7 +71,10 @@ class Checksummer:
         for place, _element, part in self._header.parts(self._position, block):
             if dtype := self._halves.get(place.spec.name):
                 values = np.frombuffer(part, "<f4")
-                self._largest = max(self._largest, largest_value(self._kernels, values))
+                largest = largest_value(self._kernels, values)
+                self._largest = max(self._largest, largest)
+                if dtype == DType.F16 and largest >= FLOAT16_OVERFLOW:
+                    self.overflow = printable(place.spec.name)
                 rounded = np.empty(values.size, DType(dtype).numpy)
                 self._kernels.halve(values, rounded)
                 self._halved.update(rounded.view(np.uint8).data)

@@ -23,6 +23,7 @@ from fedjob_client._training.baseline_files import LoneModel, LoneModels
 from fedjob_client._training.copies import lent
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import all_finite, checked_params, delta_of, trained
+from fedjob_client._training.wrappers import personal_of
 from fedjob_client.errors import (
     Cancelled,
     DataError,
@@ -79,7 +80,7 @@ def train_alone(
             _log.warning("round %d: the training alone is skipped: %s", number, error)
             return
         with suppress(DataError):
-            models.store(number, _failure(number, error))
+            models.store(number, _failure(number, error), task.best_round)
 
 
 def _train_and_store(
@@ -103,14 +104,14 @@ def _train_and_store(
     try:
         after = before or _initial_model(job, base, task)
         if after.problem is None:
-            train = partial(_trained, after, config)
+            train = partial(_trained, after, config, task.best_round)
             after = job.call_alone(train, step=(number, 0), columns=task.columns, preparation=base.preparation)
             _log.info("round %d: trained alone in %.2f s", number, time.perf_counter() - began)
     except (Cancelled, GpuFailedError, _SharedStateError, DataError):  # a disk may work again in the next attempt
         raise
     except Exception as error:  # noqa: BLE001 - a trainer may raise anything
         after = _failure(number, error)
-    models.store(number, after)
+    models.store(number, after, task.best_round)
 
 
 def _failure(number: int, error: BaseException) -> LoneModel:
@@ -135,7 +136,9 @@ def _initial_model(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel
     return LoneModel(params=job.call_alone(init, step=(0, 0), columns=task.columns, preparation=base.preparation))
 
 
-def _trained(before: LoneModel, config: TrainConfig, alone: Loaded) -> LoneModel:
+def _trained(before: LoneModel, config: TrainConfig, best_round: int | None, alone: Loaded) -> LoneModel:
+    if personal := personal_of(alone.trainer):
+        personal.best_round = best_round
     with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS):
         # `lent` copies the arrays if the trainer might change them.
         update = trained(alone.trainer, lent(alone.trainer, before.params, "train"), config)

@@ -12,10 +12,11 @@ from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
-from fedjob_client._training.wrappers import script_of
+from fedjob_client._training.wrappers import personal_of, script_of
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
 from fedjob_protocol._messages.report_privacy import disclosed
@@ -30,6 +31,9 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: Ev
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)
+    prepare(trainer, model.preparation)
+    if (personal := personal_of(trainer)) and not personal.is_trained:  # it has no model of its own yet
+        return EvaluationView(base=task.base, state=EvaluationState.DONE, examples=0)
     # The meaning is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
     result, meaning = job.meaning.observed(trainer, lambda: evaluate(trainer, model, task))
     metrics, not_finite = result

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from fedjob_client._training.personal import Folder
+from fedjob_client._training.personal import Folder, needed_rounds
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import Refusal
@@ -67,15 +67,14 @@ class LoneModels:
         is_of_other_job = self._job_digest is not None and digest != self._job_digest
         return None if is_of_other_job else model
 
-    def store(self, number: int, model: LoneModel) -> None:
-        """Store the result of a round, and keep the one before it, so that the round can be repeated."""
+    def store(self, number: int, model: LoneModel, best_round: int | None = None) -> None:
+        """Store the result of a round, and keep only the `needed_rounds` beside it."""
         files = self._files()
         digest = self._job_digest or ""
-        earlier = [file for file_round, file in files if file_round < number]
-        previous = earlier[-1] if earlier else None
+        needed = needed_rounds([file_round for file_round, _ in files], number, best_round)
         try:
-            for _, file in files:  # delete before writing, so that the disk needs room for only two models
-                if file != previous:
+            for file_round, file in files:  # delete before writing, so that the disk needs less room
+                if file_round not in needed:
                     file.unlink()
             if model.problem is None:
                 chunks = encode_chunks(model.params, {"rounds": str(model.rounds), "job": digest})
@@ -84,7 +83,7 @@ class LoneModels:
                 write_durably(self.folder / f"model-{number}.problem", [f"{digest}\n{model.problem}".encode()])
         except OSError as error:
             raise DataError(
-                f"cannot write the model trained alone to {self.folder}: {error}; it needs room for two models, "
+                f"cannot write the model trained alone to {self.folder}: {error}; it needs room for three models, "
                 "on a cluster in spec.clientState.size"
             ) from error
 
@@ -114,7 +113,7 @@ def read_alone(folder: Path, index: int, last_round: int | None = None) -> Param
     if model is None:
         if models.latest() is not None:
             problem = f"the models in {models.folder} are of a later round than the job's model of round {last_round}"
-            raise DataError(f"{problem}; a client keeps only those of its last two trainings, so use the final model")
+            raise DataError(f"{problem}; use the best or the final model")
         return None
     if model.problem is not None:
         raise DataError(f"client {index} has no model of its own: {model.problem}")

@@ -54,7 +54,7 @@ def own_model_file(
 
 
 def _layers(own: OwnModel, folder: Path, model_round: int, trained_round: int | None) -> Params:
-    """Return the personal layers after a round. The folder has those of the client's last two trainings."""
+    """Return the personal layers after a round. The folder has those of the best and the last two rounds."""
     layers_by_round = Folder(folder)
     rounds = sorted(layers_by_round)
     if not rounds:
@@ -66,7 +66,7 @@ def _layers(own: OwnModel, folder: Path, model_round: int, trained_round: int | 
     if rounds[0] > model_round:
         raise DataError(
             f"the personal layers in {folder} are of round {rounds[-1]}, later than the model of round {model_round}; "
-            "a client keeps only those of its last two trainings, so use the final model"
+            "a client keeps only those of the best round and of its last two trainings, so use the final model"
         )
     latest = max(number for number in rounds if number <= model_round)
     if trained_round and latest < trained_round:

@@ -6,7 +6,7 @@ initial model for the job's seed. Round r starts from the values after the clien
 training that is repeated after a crash gives the same bits.
 """
 
-from collections.abc import Iterator, MutableMapping, Sequence
+from collections.abc import Collection, Iterator, MutableMapping, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -89,6 +89,8 @@ class Personal:
         self._exclude = tuple(exclude)
         self._seed = seed
         self._store = store
+        self.best_round: int | None = None
+        """The round of the job's best model so far, whose excluded tensors stay in the store."""
         self._first: Params | None = None
         """The excluded tensors of the initial model, once they are needed."""
 
@@ -100,6 +102,11 @@ class Personal:
     def inner(self) -> Trainer:
         """The trainer of the whole model."""
         return self._trainer
+
+    @property
+    def is_trained(self) -> bool:
+        """False while the excluded tensors have their initial values."""
+        return bool(self._store)
 
     def init(self, seed: int) -> Params:
         """Create the initial model without the excluded tensors.
@@ -171,8 +178,15 @@ class Personal:
         return self._first
 
     def _save(self, number: int, values: Params) -> None:
-        """Store the excluded tensors after a round; keep those of the previous one, so that it can be repeated."""
+        """Store the excluded tensors after a round, and delete those that are no longer needed."""
         self._store[number] = values
-        previous = max((other for other in self._store if other < number), default=number)
-        for other in set(self._store) - {number, previous}:
+        stored = set(self._store)
+        for other in stored - {number} - needed_rounds(stored, number, self.best_round):
             del self._store[other]
+
+
+def needed_rounds(stored: Collection[int], number: int, best_round: int | None) -> set[int]:
+    """Return the stored rounds to keep beside a new one: the previous, to repeat it, and that of the best model."""
+    earlier = sorted(other for other in stored if other < number)
+    until_best = [other for other in earlier if best_round is not None and other <= best_round]
+    return {*earlier[-1:], *until_best[-1:]}

@@ -204,6 +204,8 @@ def train(  # noqa: PLR0913 - the parts of a site
         job = table.config
     strategy = job.site_algorithm if job else StrategySettings()  # FedAvg by default
     algorithm = as_algorithm(load(strategy))
+    if personal := personal_of(trainer):
+        personal.best_round = task.best_round
     train_once = train_once or partial(_train_once, trainer, base, round_number, task, progress)
     if base.halves:  # the job takes plain updates then, and no algorithm has to see the arrays
         _check_range(base)

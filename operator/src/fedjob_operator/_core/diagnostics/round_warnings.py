@@ -8,10 +8,9 @@ into messages for the status, each with its remedy.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import evaluation_modes, has_flower_app, learning_rate, num_clients, takes_mean
-from fedjob_operator._api.types import EvaluationMode
+from fedjob_operator._api.resolve import has_flower_app, learning_rate, num_clients, takes_mean
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import client_titles, groups_of, needs_evaluator, site_name
+from fedjob_operator._core.state.clients import client_titles, groups_of, site_name
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._records.provenance import MAX_LISTED, Discrepancy
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
@@ -49,7 +48,6 @@ def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
         "ZeroUpdate": _zero_update,
         "SettingIgnored": _ignored_settings,
         "UnweightedEvaluation": _unweighted_evaluation,
-        "UntrainedPersonalLayers": _untrained_layers,
         "NegativeVariance": _negative_variance,
     }
     for reason, check in checks.items():
@@ -129,29 +127,6 @@ def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None
     return (
         f"the mean of the metrics is not weighted by examples, since their number is not known at "
         f"{client_titles(job, clients)}; set self.num_test_examples in the trainer's evaluate"
-    )
-
-
-def _untrained_layers(job: FederatedJob, record: RoundRecord) -> str | None:
-    """Warn if personal layers, which each client trains and keeps for itself, were evaluated without training."""
-    spec = job.spec
-    if not spec.model.exclude or not record.metrics:
-        return None
-    layers = f"the personal layers ({shortened(spec.model.exclude, MAX_NAMED)} in spec.model.exclude)"
-    if needs_evaluator(job):
-        return (
-            f"the evaluator has only untrained values of {layers}, so its metrics are not those of the clients' "
-            "models; set spec.evaluation.modes to [Clients]"
-        )
-    # A record does not tell the participants of earlier rounds, so this is the expected number.
-    clients = max(num_clients(spec), len(record.participants), len(record.client_evaluations))
-    chance_to_miss_a_round = 1 - len(record.participants) / clients
-    untrained = round(clients * chance_to_miss_a_round**record.round)
-    if not untrained or EvaluationMode.CLIENTS not in evaluation_modes(spec):
-        return None
-    return (
-        f"about {untrained} of {clients} clients had not taken part by round {record.round}, and evaluated untrained "
-        f"values of {layers}; rely on later rounds, or raise spec.roundPolicy.clientsPerRound"
     )
 
 

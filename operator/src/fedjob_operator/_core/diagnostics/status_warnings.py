@@ -7,7 +7,6 @@ word, and a message with the remedy. It stays for the rest of the job, with the 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.resolve import is_secure, takes_mean, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
@@ -67,8 +66,6 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     """Yield the reason and the message of each warning, in the order of the status."""
     yield from _weight_warnings(job, record)
     yield from _transfer_warnings(job, record)
-    if reversal := reversed_objective(job.spec):
-        yield "ObjectiveReversed", reversal
     yield from script_warnings(job, record)
     yield from round_warnings(job, record)
     yield from status_rules_of(job.spec).round_warnings(job, record)
@@ -149,6 +146,8 @@ def non_finite_loss(
     """Return which loss of a round is not finite. The training loss counts only if no loss was evaluated."""
     if not traits(spec).trains:  # such an algorithm judges its own fit
         return None
+    if record.overflow:
+        return f"the tensor {record.overflow!r}, rounded to its type float16 (at most 65,504),"
     minimised = None
     if spec.objective and spec.objective.mode is ObjectiveMode.MIN:
         minimised = spec.objective.metric

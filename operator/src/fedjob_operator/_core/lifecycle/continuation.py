@@ -22,7 +22,7 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.sites import with_sites
 from fedjob_operator._core.steps.adoption import adopted
 from fedjob_operator._core.steps.convergence import concluded
-from fedjob_operator._core.steps.divergence import diverges, last_non_finite_loss, recovered
+from fedjob_operator._core.steps.divergence import diverges, final_divergence, recovered
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_operator._core.steps.survey import recorded_survey
 from fedjob_protocol._codes.reasons import Reason
@@ -125,7 +125,7 @@ def _with_recovery(
     began after a divergence counts too.
     """
     is_recorded = volume.recovery is not None and volume.recovery.round == number
-    is_implied = has_begun and diverges(status)
+    is_implied = has_begun and diverges(status) and status.best is not None
     if is_recorded or is_implied:
         return recovered(status, number=number, newest=True) or status
     return status
@@ -138,9 +138,8 @@ def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | Non
         if is_finished(conclusion):
             return conclusion
     if done := completion(context.spec, status):
-        if loss := last_non_finite_loss(status):
-            message = f"{loss} is not finite in the last round"
-            return finish(status, failed=True, reason=Reason.DIVERGED, message=message, now=context.now)
+        if divergence := final_divergence(context.spec, status):
+            return finish(status, failed=True, reason=Reason.DIVERGED, message=divergence, now=context.now)
         if ends_untrained(status):
             return finish(status, failed=True, reason=Reason.MODEL_UNCHANGED, message=UNTRAINED, now=context.now)
         reason, message = done

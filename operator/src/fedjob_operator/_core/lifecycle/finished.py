@@ -30,6 +30,7 @@ from fedjob_operator._core.state.inventory import (
     uninformed,
 )
 from fedjob_operator._core.state.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._codes.reasons import NO_MODEL, RAISED, Reason
 from fedjob_protocol._codes.routes import model_path
 from fedjob_protocol._messages.client_api import Dismissal, ModelOrigin
@@ -100,7 +101,7 @@ def _serve(context: Context, status: FederatedJobStatus) -> Step:
     # The entry stays in the status, with 0 replicas, until the Deployment has been scaled down.
     is_scaled_down = seen is not None and seen.replicas == 0
     is_gone = status.serving is None or (status.serving.replicas == 0 and is_scaled_down)
-    best = status.best or status.model
+    best = resulting_model(context.job)
     serving = None
     if best is not None and (replicas > 0 or not is_gone):
         model = CommittedModel(round=best.round, digest=best.digest)
@@ -237,10 +238,10 @@ def delete_updates(context: Context) -> Step | None:
 def _final_notice(job: FederatedJob, model_root: str | None = None) -> Dismissal:
     """Return the notice that a job is finished, with its model if the aggregator's URL is given."""
     message = (job.status.message or "")[:MAX_MESSAGE]
-    last = job.status.model
+    result = resulting_model(job)
     model = None
-    if model_root and last is not None:
-        model = ModelOrigin(model_url=model_root + model_path(last.round), digest=last.digest, round=last.round)
+    if model_root and result is not None:
+        model = ModelOrigin(model_url=model_root + model_path(result.round), digest=result.digest, round=result.round)
     return Dismissal(job_uid=job.training_uid, reason=job.status.phase, message=message, model=model)
 
 

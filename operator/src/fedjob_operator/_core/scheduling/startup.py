@@ -32,6 +32,7 @@ from fedjob_operator._core.state.conditions import (
 )
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import OriginSeen, after
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import model_path
@@ -242,8 +243,9 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
     best = {status.best.round: status.best.digest} if status.best else {}
     newest = {status.model.round: status.model.digest} if status.model else {}
     kept_digests = {row.number: row.digest for row in status.recent_rounds[-2:]} | best | newest
+    result = resulting_model(other)
     wanted_round = {
-        Checkpoint.BEST: status.best.round if status.best else None,
+        Checkpoint.BEST: result.round if result else None,
         Checkpoint.FINAL: status.model.round if status.model else None,
         Checkpoint.ROUND: ask.round,
     }[ask.checkpoint]
@@ -263,10 +265,8 @@ def choose_checkpoint(ask: JobCheckpoint, other: FederatedJob, *, attempt: int =
 def _why_never(ask: JobCheckpoint, other: FederatedJob, kept: list[int]) -> str:
     name = other.metadata.name
     has = f"; it has round {' and '.join(map(str, kept))}" if kept else ""
-    if ask.checkpoint is Checkpoint.BEST:
-        return f"job {name} has no best model; set an objective there, or use checkpoint Final{has}"
-    if ask.checkpoint is Checkpoint.FINAL:
-        return f"job {name} ended with {other.status.phase} before it had a model"
+    if ask.checkpoint is not Checkpoint.ROUND:
+        return f"job {name} ended with {other.status.phase} before it had a sound model"
     return f"job {name} does not keep the checkpoint of round {ask.round}{has}"
 
 

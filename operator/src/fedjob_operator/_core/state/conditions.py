@@ -180,6 +180,7 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
         metric=_metric_text(job, status),
         gpus=f"{gpus.held}/{gpus.requested}" if gpus and gpus.requested else "",
         waiting=_waiting_text(status) or None,
+        warnings=shortened(list(dict.fromkeys(warning.reason for warning in all_warnings(status))), 4) or None,
     )
     message = None
     if condition:
@@ -297,6 +298,13 @@ def failed(context: Context, status: FederatedJobStatus, reason: Reason, message
     """Return the step that fails the job. Its pods are not replaced, so the message must not promise that."""
     message = message.replace(f" ({TO_BE_REPLACED})", "")
     return Step(status=finish(status, failed=True, reason=reason, message=message, now=context.now))
+
+
+def all_warnings(status: FederatedJobStatus) -> list[JobWarning]:
+    """Return the warnings about the clients' files, under the name ``Data``, and those about the job."""
+    files = status.survey or status.columns
+    about_data = [JobWarning(reason="Data", round=0, message=line) for line in files.warnings] if files else []
+    return [*about_data, *(status.warnings or ())]
 
 
 def with_warning(status: FederatedJobStatus, reason: str, message: str | None) -> FederatedJobStatus:

@@ -6,6 +6,7 @@ best model so far, and the spent privacy budget.
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -25,7 +26,7 @@ from fedjob_operator._core.diagnostics.scripts import is_untrained
 from fedjob_operator._core.diagnostics.sizing import with_committed_size
 from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
 from fedjob_operator._core.diagnostics.utilization import utilization_after
-from fedjob_operator._core.state.clients import client_title, is_due
+from fedjob_operator._core.state.clients import client_title
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
 from fedjob_operator._core.steps.divergence import watched
@@ -64,20 +65,21 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "failed_attempts": 0,
         "warnings": with_warnings(context.job, earlier_warnings, record) or None,
         "local_baseline": baseline_after(context.job, status.local_baseline, record),
+        "divergence": watched(spec, status.divergence, record),
         "privacy": spent_after(spec, status.privacy, record),
         "utilization": utilization_after(context, record),
     }
-    is_evaluated_round = is_due(spec, record.round)
-    if is_evaluated_round:
-        update["divergence"] = watched(spec, status.divergence, metrics, record.evaluation_problem)
     if metrics:
         update["metrics"] = row.metrics
-        if spec.objective and spec.objective.metric in metrics:
-            model = BestModel(round=record.round, value=metrics[spec.objective.metric], digest=record.digest)
-            if improves(spec, metrics, status.best):
+        if spec.objective and spec.objective.metric in metrics and not record.overflow:
+            examples = record.evaluation_examples if spec.model.exclude else None
+            value = metrics[spec.objective.metric]
+            model = BestModel(round=record.round, value=value, digest=record.digest, examples=examples)
+            beats = partial(improves, spec, metrics, examples=examples)
+            if beats(status.best):
                 update["best"] = model
             # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.
-            if spec.stop and improves(spec, metrics, status.last_improvement, min_delta=spec.stop.min_delta):
+            if spec.stop and beats(status.last_improvement, min_delta=spec.stop.min_delta):
                 update["last_improvement"] = model
     status = with_participation(context, status.model_copy(update=update), record)
     return with_committed_size(context, status, record)

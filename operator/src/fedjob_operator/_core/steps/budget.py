@@ -18,7 +18,7 @@ from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, JobWar
 from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.steps.divergence import last_non_finite_loss
+from fedjob_operator._core.steps.divergence import final_divergence
 from fedjob_operator._core.steps.hosts import announced
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.accountant import noise_for, record_steps, rounded_up, spent, trainings_within
@@ -109,8 +109,8 @@ def after_refusal(context: Context, failures: Iterable[FailedClient]) -> Step | 
     status = status.model_copy(update={"privacy": privacy})
     if committed < 1:
         return failed(context, status, Reason.PRIVACY_BUDGET_TOO_SMALL, message)
-    if loss := last_non_finite_loss(status):
-        return failed(context, status, Reason.DIVERGED, f"{loss} is not finite in the last round; {message}")
+    if divergence := final_divergence(context.spec, status):
+        return failed(context, status, Reason.DIVERGED, f"{divergence}; {message}")
     reason = Reason.PRIVACY_BUDGET_SPENT
     return Step(status=finish(status, failed=False, reason=reason, message=message, now=context.now))
 

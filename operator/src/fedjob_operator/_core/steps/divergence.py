@@ -1,74 +1,88 @@
 """Detect a divergence, and recover from it.
 
-A loss that is not finite, or is over ten times the lowest one in three evaluated rounds in a row, is a divergence. The
-next round then has the best model as its base, and the learning rate is halved from there on. After a second divergence
-the job fails.
+A loss is *too high* if it is over ten times the lowest one, and above the first. Three such losses in a row are a
+divergence. With a best model, the next round has that as its base, and the learning rate is halved from there on.
+Without one, or the second time, the job fails.
 
-The decision updates ``status.divergence`` with `watched` after each evaluated round of a job that has an objective, and
-asks `diverges` before it begins the next.
+The decision updates ``status.divergence`` with `watched` after each round, asks `diverges` before it begins the next,
+and `final_divergence` before it completes the job.
 """
 
-from collections.abc import Mapping
+import math
+import re
+from statistics import median_low
 from typing import Final
 
-from fedjob_operator._api.resolve import traits
+from fedjob_operator._api.resolve import min_reports, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import (
-    CommittedModel,
-    Divergence,
-    FederatedJobStatus,
-    Recovery,
-)
+from fedjob_operator._api.status import CommittedModel, Divergence, FederatedJobStatus, Recovery
 from fedjob_operator._api.types import ObjectiveMode
-from fedjob_protocol._messages.client_api import (
-    non_finite_metrics,
-)
+from fedjob_operator._core.state.clients import is_due
+from fedjob_protocol._codes.metric_names import training_loss
+from fedjob_protocol._messages.client_api import non_finite_metrics
+from fedjob_protocol.aggregator_api import RoundRecord
 
 DIVERGENCE_FACTOR: Final = 10.0
-"""A loss over this many times the lowest one is too high."""
+SAMPLED_FACTOR: Final = 1000.0
+"""The factor for the training loss of changing clients, whose data may have other scales."""
+USELESS_FACTOR: Final = 2.0
+"""The factor for a regression whose errors are twice those of a constant."""
 DIVERGENCE_ROUNDS: Final = 3
-"""Number of models in a row with too high a loss that make a divergence."""
-LEAST_LOSS: Final = 1e-6
-"""Floor for the comparison: ten times a negligible loss is not a divergence."""
-DEFAULT_LOSS: Final = "loss"
+LEAST_LOSS: Final = 1e-3
+"""Floor for the comparison: ten times a negligible loss is noise."""
+_TRAINING_LOSS: Final = "the clients' training loss"
+_HELD_OUT_LOSS: Final = re.compile(r"((eval|val|valid|validation|test)[_/])?loss")
+"""Other losses, such as a generator's, may well rise in a sound training."""
 
 
-def _loss_name(spec: FederatedJobSpec) -> str | None:
-    """Return the metric that is watched for divergence: the objective's if less is better, else ``loss``."""
-    if spec.objective is None or not traits(spec).trains:
-        return None
-    return spec.objective.metric if spec.objective.mode is ObjectiveMode.MIN else DEFAULT_LOSS
-
-
-def watched(
-    spec: FederatedJobSpec, before: Divergence | None, metrics: Mapping[str, float], problem: str | None
-) -> Divergence | None:
-    """Return the state of divergence after a further evaluated model.
-
-    ``metrics`` has only finite values. The evaluation's message, ``problem``, names the metrics that were not finite.
-    """
-    name = _loss_name(spec)
+def watched(spec: FederatedJobSpec, before: Divergence | None, record: RoundRecord) -> Divergence | None:
+    """Return the state of divergence after a further round."""
     known = before or Divergence()
-    if name is None:
-        return before
-    if name in metrics:
-        return _after_finite_loss(known, metrics[name])
-    if name in non_finite_metrics(problem):  # one such loss is enough
+    if record.overflow:
         return known.model_copy(update={"rounds": DIVERGENCE_ROUNDS})
-    return before
+    if not traits(spec).trains or (found := _loss(spec, record)) is None:
+        return before
+    name, loss, factor = found
+    if not math.isfinite(loss):  # a recovery costs little, but a failure needs more evidence
+        rounds = DIVERGENCE_ROUNDS if spec.objective else known.rounds + 1
+        return known.model_copy(update={"rounds": rounds, "last_loss": None})
+    if known.lowest_loss is None or known.metric not in (None, name):
+        return Divergence(metric=name, first_loss=loss, lowest_loss=loss, last_loss=loss, recovery=known.recovery)
+    rounds = 0
+    if loss > max(factor * max(abs(known.lowest_loss), LEAST_LOSS), known.first_loss or 0):
+        may_heal = spec.objective is None and loss < (known.last_loss or math.inf)
+        rounds = 1 if may_heal else known.rounds + 1
+    update = {"metric": name, "rounds": rounds, "lowest_loss": min(known.lowest_loss, loss), "last_loss": loss}
+    return known.model_copy(update=update)
 
 
-def _after_finite_loss(before: Divergence, loss: float) -> Divergence:
-    if before.lowest_loss is None:
-        return before.model_copy(update={"rounds": 0, "lowest_loss": loss})
-    is_too_high = loss > DIVERGENCE_FACTOR * max(before.lowest_loss, LEAST_LOSS)
-    rounds = before.rounds + 1 if is_too_high else 0
-    return before.model_copy(update={"rounds": rounds, "lowest_loss": min(before.lowest_loss, loss)})
+def _loss(spec: FederatedJobSpec, record: RoundRecord) -> tuple[str, float, float] | None:
+    """Return the name and value of the loss to watch, and its factor: the evaluation's, or else the training's."""
+    metrics = dict.fromkeys(non_finite_metrics(record.evaluation_problem), math.nan) | (record.metrics or {})
+    names = sorted(filter(_HELD_OUT_LOSS.fullmatch, metrics), key=len)
+    if spec.objective and spec.objective.mode is ObjectiveMode.MIN and spec.objective.metric in metrics:
+        names = [spec.objective.metric]
+    period = spec.evaluation.period_rounds
+    has_series = is_due(spec, period) and period < spec.rounds  # a single evaluation shows no rise
+    if names and has_series:
+        return names[0], metrics[names[0]], USELESS_FACTOR if metrics.get("r2", 0) < -1 else DIVERGENCE_FACTOR
+    losses = [training_loss(update.metrics) for update in record.contributors if update.examples]
+    told = [loss for loss in losses if loss is not None]
+    if not told or (has_series and not record.metrics):
+        return None
+    factor = SAMPLED_FACTOR if min_reports(spec) < num_clients(spec) else DIVERGENCE_FACTOR
+    return _TRAINING_LOSS, median_low(told), factor  # no single client can fail the job
 
 
-def last_non_finite_loss(status: FederatedJobStatus) -> str | None:
-    """Return the name of a loss that was not finite in the last committed round."""
-    return status.recent_rounds[-1].not_finite if status.recent_rounds else None
+def final_divergence(spec: FederatedJobSpec, status: FederatedJobStatus) -> str | None:
+    """Return why a job without further rounds has no sound result, if it has none."""
+    if status.recent_rounds and (loss := status.recent_rounds[-1].not_finite):
+        return f"{loss} is not finite in the last round"
+    best = status.best
+    # If no model has beaten the first, the training may have diverged from its beginning.
+    has_result = best is not None and best.round > spec.evaluation.period_rounds
+    is_too_high = status.divergence is not None and status.divergence.rounds > 0
+    return describe_divergence(spec, status) if is_too_high and not has_result else None
 
 
 def diverges(status: FederatedJobStatus) -> bool:
@@ -95,11 +109,14 @@ def recovered(status: FederatedJobStatus, *, number: int, newest: bool = False) 
 
 def describe_divergence(spec: FederatedJobSpec, status: FederatedJobStatus) -> str:
     """Return a message about the divergence."""
-    name = _loss_name(spec) or DEFAULT_LOSS
-    lowest = status.divergence.lowest_loss if status.divergence else None
-    last = {metric.name: metric.value for metric in status.metrics}.get(name)
-    best = f"; the best model is that of round {status.best.round}" if status.best else ""
-    if last is None or lowest is None:
-        return f"{name} is not finite{best}"
-    limit = f"{DIVERGENCE_FACTOR:g} times the lowest ({lowest:.6g})"
-    return f"{name} was over {limit} for {DIVERGENCE_ROUNDS} rounds, {last:.6g} now{best}"
+    known = status.divergence or Divergence()
+    not_finite = status.recent_rounds[-1].not_finite if status.recent_rounds else None
+    found = f"{not_finite or known.metric or 'loss'} is not finite"
+    if known.last_loss is not None and known.lowest_loss is not None and not not_finite:
+        found = f"{known.metric} rose from {known.lowest_loss:.4g} to {known.last_loss:.4g}"
+    remedy = "lower the learning rate"
+    if status.best:
+        remedy += f"; the best model is that of round {status.best.round}"
+    elif spec.objective is None:
+        remedy += ", or set spec.objective to keep the best model"
+    return f"the training diverged: {found}; {remedy}"

@@ -269,7 +269,7 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
         digest=record.digest,
         metrics=metrics,
         examples=first.examples,
-        best=improves(context.spec, metrics, context.status.best),
+        best=not record.overflow and improves(context.spec, metrics, context.status.best, examples=first.examples),
         problem=problem[:MAX_MESSAGE] if problem else None,
         clients=tuple(item for result in results for item in result.clients),
         spread=dict(spread),

@@ -6,16 +6,17 @@ round. A job is complete after its last round, when ``spec.stop`` ends it early,
 
 from collections.abc import Mapping
 
+from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import (
     BestModel,
     CommittedModel,
     FederatedJobStatus,
+    Metric,
 )
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion
 from fedjob_protocol._codes.metric_names import foremost
@@ -24,9 +25,14 @@ from fedjob_protocol.wire import MAX_METRIC_NAME
 
 
 def improves(
-    spec: FederatedJobSpec, metrics: Mapping[str, float], best: BestModel | None, *, min_delta: float = 0.0
+    spec: FederatedJobSpec,
+    metrics: Mapping[str, float],
+    best: BestModel | None,
+    *,
+    examples: int | None = None,
+    min_delta: float = 0.0,
 ) -> bool:
-    """Return whether the objective's metric beats that of the best model by more than ``min_delta``."""
+    """Return whether the objective's metric, measured on ``examples``, beats the best by more than ``min_delta``."""
     if spec.objective is None or spec.objective.metric not in metrics:
         return False
     value = metrics[spec.objective.metric]
@@ -34,22 +40,24 @@ def improves(
         return True
     if traits(spec).stops_itself:  # its result is the model at which it converges, so the newest is always the best
         return True
+    if best.examples is not None and (examples or 0) > best.examples:  # more clients have their personal layers now
+        return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
 
 
 def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
-    """Return the model that the report describes: the newest, unless the job's workload prefers another."""
-    return rules_of(job.spec).resulting_model(job.status)
-
-
-def better_model(job: FederatedJob) -> BestModel | None:
-    """Return the best model if it is not the one that commands take by default."""
-    best = job.status.best
-    default = resulting_model(job)
-    if best is None or default is None or best.round == default.round:
-        return None
-    return None if traits(job.spec).stops_itself else best
+    """Return the job's result, which every reader takes by default: the best model, or else the newest."""
+    status, objective = job.status, job.spec.objective
+    best = None if reversed_objective(job.spec) else status.best  # a stored job may have such an objective
+    if status.reason == Reason.DIVERGED:
+        return best
+    if best is None or traits(job.spec).stops_itself:
+        return status.model
+    # If the evaluations broke off while the model still improved, nothing shows that the newest is worse.
+    has_broken_off = any(row.evaluation_problem and not row.metrics for row in status.recent_rounds[-1:])
+    was_improving = objective is not None and Metric(name=objective.metric, value=best.value) in status.metrics
+    return status.model if has_broken_off and was_improving else best
 
 
 def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:

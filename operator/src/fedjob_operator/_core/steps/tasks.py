@@ -128,6 +128,7 @@ def _training_work(
     job = context.job
     number = current.number
     is_masked = is_secure(job.spec)
+    has_own_models = job.spec.model.exclude or job.spec.training.local_baseline
     # A pod announces its part of a secure sum at this path, or else uploads the sum of its clients' updates.
     if is_masked:
         sum_path = PARTY_READY_PATH.format(round_number=number, client=pod.index)
@@ -138,6 +139,7 @@ def _training_work(
         "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
         "config": training_config(job, round_number=number, index=pod.index),
         "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        "best_round": job.status.best.round if job.status.best and has_own_models else None,
         "guests": guests_among(context, current, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),
         "masked_attempt": current.attempt if is_masked else None,

@@ -26,6 +26,11 @@ def training(results: JobResults) -> Iterator[str]:
         yield f"The results were computed with {_algorithm(results)} in {counted(results.final.round, 'step')}."
     elif fit is None:
         yield _trained(results)
+        if results.later and (objective := results.job.spec.objective):
+            yield (
+                f"The final model is that of round {results.final.round}, which had the best {objective.metric}; "
+                "since the evaluation chose it, its metrics are slightly optimistic."
+            )
     else:
         yield _fitted(results, fit)
     if scripts := sorted({command.script for command in scripts_of(results.job.spec).values()}):
@@ -60,7 +65,7 @@ def _group_values(results: JobResults) -> list[str]:
 
 
 def _trained(results: JobResults) -> str:
-    training_rounds = results.records[1:]  # round 0 only creates the model
+    training_rounds = (*results.records[1:], *results.later)  # round 0 only creates the model
     updates = [len(record.contributors) for record in training_rounds]
     fewest = min(updates, default=0)
     most = max(updates, default=0)
@@ -70,7 +75,7 @@ def _trained(results: JobResults) -> str:
     has_images_or_texts = results.has_examples
     model = "The model" if has_images_or_texts else model_title(results)
     return (
-        f"{model} was trained with {_algorithm(results)} for {counted(results.final.round, 'round')}, "
+        f"{model} was trained with {_algorithm(results)} for {counted(len(training_rounds), 'round')}, "
         f"each with the updates of {clients} (seed {results.job.spec.seed})."
     )
 

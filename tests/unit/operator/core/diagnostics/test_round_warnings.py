@@ -10,7 +10,6 @@ OWN = a_job().clients(3, trainer="own:Trainer")
 DIRECTED = (
     a_job().clients(3, trainer="fedjob_client.flower:App").having(model={"name": "flower", "parameters": {"stage": 1}})
 )
-PERSONAL = a_job().having(model={"name": "mlp", "exclude": ["?2"]})
 SCHEDULED = OWN.having(training={"learningRateSchedule": {"name": "Cosine"}})
 LOSS = {"loss": 1.0}
 
@@ -31,8 +30,6 @@ DOUBTFUL = {
     "client 1 did not read FedProx's mu in round 1": (OWN, reported(1, unread=("proximal_mu", "of a newer peer"))),
     "did not read training.learningRateSchedule": (SCHEDULED, reported(2, unread=("learning_rate", "epochs"))),
     "not known at client 1; set self.num_test_examples": (OWN, answered(metrics=LOSS)),
-    "the evaluator has only untrained": (PERSONAL.having(evaluation={}), record(1, 0, 1, 2, metrics=LOSS)),
-    "about 2 of 3 clients": (PERSONAL.having(evaluation={"modes": ["Clients"]}), record(1, 0, metrics=LOSS)),
 }
 SOUND = {
     "a built-in model has converged": (a_job(), reported(2, notices=("ZeroUpdate",))),
@@ -40,8 +37,6 @@ SOUND = {
     "settings are kept from round 1": (OWN, reported(2, unread=("learning_rate", "partition"))),
     "a client could not evaluate": (OWN, answered(problem="no held-out examples")),
     "a median has no weights": (OWN.having(strategy={"name": "Median"}), answered(metrics=LOSS)),
-    "all clients have trained": (PERSONAL.having(evaluation={"modes": ["Clients"]}), record(1, 0, 1, 2, metrics=LOSS)),
-    "nothing was evaluated": (PERSONAL.having(evaluation={}), record(1, 0)),
 }
 
 

@@ -56,7 +56,6 @@ def test_the_newest_best_and_previous_models_of_a_finished_job_are_available(ask
 @pytest.mark.parametrize(
     ("ask", "expected_message"),
     [
-        ({"checkpoint": "Best"}, "has no best model; set an objective"),
         ({"checkpoint": "Round", "round": 1}, "does not keep the checkpoint of round 1; it has round 4 and 5"),
         ({"checkpoint": "Round", "round": 9}, "does not keep the checkpoint of round 9"),
     ],
@@ -167,3 +166,8 @@ def test_the_network_policy_lets_only_clients_reach_the_source_aggregator():
     labels = {"fedjob.dev/job-uid": UID, "fedjob.dev/role": "client"}
     assert rule["from"] == [{"podSelector": {"matchLabels": labels}}]
     assert [owner["uid"] for owner in policy["metadata"]["ownerReferences"]] == [UID]
+
+
+@pytest.mark.parametrize(("best", "number"), [(2, 2), (None, 5)])
+def test_by_default_a_job_starts_from_the_result_of_the_other(best, number):
+    assert choose_checkpoint(JobCheckpoint(name="job"), another(best=best)).origin.round == number

@@ -6,12 +6,13 @@ from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, M
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.steps.divergence import watched
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._core.steps.tasks import base_of_round, training_config
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import ModelReference
-from tests.support.builders import a_job, chain_digest, failure, of_type, only, record, seen, settled
+from tests.support.builders import a_job, chain_digest, contribution, failure, of_type, only, record, seen, settled
 
 BEST = BestModel(round=2, value=0.5, digest=chain_digest(2))
 RATE = {"learningRate": 0.8}
@@ -26,39 +27,94 @@ def spec_of(builder):
     return builder.build().spec
 
 
-def losses(*values, spec=None):
+PLAIN = a_job().rounds(9).evaluated()
+
+
+def losses(*values, spec=None, name="loss", **others):
     """Return the state after evaluations with these losses; ``None`` stands for a non-finite loss."""
     known = None
-    for value in values:
-        metrics = {} if value is None else {"loss": value}
+    for number, value in enumerate(values, 1):
+        metrics = others if value is None else {name: value, **others}
         problem = None if value is not None else NON_FINITE_METRICS + "auc, loss"
-        known = watched(spec or spec_of(minimising()), known, metrics, problem)
+        evaluated = record(number, 0, metrics=metrics, evaluation_problem=problem)
+        known = watched(spec or spec_of(minimising()), known, evaluated)
     return known
 
 
 @pytest.mark.parametrize(
-    ("values", "rounds"),
+    ("values", "with_objective", "without"),
     [
-        ([1.0, 11.0], 1),
-        ([1.0, 11.0, 12.0, 13.0], 3),
-        ([1.0, 11.0, 12.0, 9.0], 0),
-        ([1.0, 10.0], 0),
-        ([5.0, 1.0, 11.0], 1),
-        ([1.0, None], 3),
-        ([None], 3),
-        ([1e-12, 1e-9, 1e-9, 1e-9], 0),
-        ([-1.0, 0.5], 1),
+        ([1.0, 11.0], 1, 1),
+        ([1.0, 11.0, 12.0, 13.0], 3, 3),
+        ([1.0, 30.0, 20.0, 15.0], 3, 1),
+        ([1.0, 11.0, 12.0, 9.0], 0, 0),
+        ([1.0, 10.0], 0, 0),
+        ([5.0, 1.0, 11.0], 1, 1),
+        ([1.0, None], 3, 1),
+        ([None, None, None], 3, 3),
     ],
 )
-def test_a_loss_over_ten_times_the_lowest_counts_and_one_that_is_not_finite_counts_three_times(values, rounds):
-    assert losses(*values).rounds == rounds
+def test_losses_that_are_too_high_are_counted(values, with_objective, without):
+    assert (losses(*values).rounds, losses(*values, spec=spec_of(PLAIN)).rounds) == (with_objective, without)
 
 
-def test_a_maximized_objective_monitors_the_loss_metric_if_present():
-    spec = spec_of(a_job().evaluated().objective("accuracy", "Max"))
-    assert losses(1.0, 20.0, spec=spec).rounds == 1
-    assert watched(spec, None, {"accuracy": 0.1}, None) is None
-    assert losses(1.0, 20.0, None, spec=spec_of(a_job().evaluated())) is None
+@pytest.mark.parametrize(
+    "values",
+    [[2.3, 0.004, 0.1, 0.2, 0.3], [1e-7, 1e-4, 1e-3, 2e-3], [-0.2, 0.1, 0.3, 0.5], [3.0, -0.01, 0.5, 0.6, 0.7]],
+    ids=["after a lucky round", "tiny", "negative", "around zero"],
+)
+def test_noise_is_no_divergence(values):
+    assert losses(*values).rounds == losses(*values, spec=spec_of(PLAIN)).rounds == 0
+
+
+def test_only_a_held_out_loss_of_a_usual_name_is_watched():
+    spec = spec_of(PLAIN.objective("accuracy", "Max"))
+    assert losses(1.0, 20.0, spec=spec, name="val_loss").rounds == 1
+    assert losses(1.0, 20.0, spec=spec, name="generator_loss") is None
+
+
+def test_a_regression_that_is_far_worse_than_a_constant_may_not_double_its_loss():
+    assert (losses(30.0, 70.0, r2=-8.0).rounds, losses(30.0, 70.0, r2=0.4).rounds) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    ("fields", "later", "rounds"),
+    [
+        ({"evaluation": {"modes": []}}, [40.0, 50.0, 60.0], 1),
+        ({"evaluation": {"periodRounds": 9}}, [40.0, 50.0, 60.0], 1),
+        ({"evaluation": {"modes": []}}, [0.9, 0.8, 1e9], 0),
+        ({"evaluation": {"modes": []}, "roundPolicy": {"clientsPerRound": 2}}, [40.0, 50.0], 0),
+        ({"evaluation": {"modes": []}, "roundPolicy": {"clientsPerRound": 2}}, [4e3, 5e3], 1),
+    ],
+)
+def test_without_a_series_of_evaluations_the_median_training_loss_is_watched(fields, later, rounds):
+    known = None
+    for number, values in enumerate([[1.0, 1.0], later], 1):
+        updates = [contribution(i).model_copy(update={"metrics": {"loss": loss}}) for i, loss in enumerate(values)]
+        trained = record(number).model_copy(update={"contributors": updates})
+        known = watched(spec_of(PLAIN.having(**fields)), known, trained)
+    assert known.rounds == rounds
+
+
+def decided_after(job, **fields):
+    """Return the job after its round 6, whose record has these fields."""
+    ready = seen().aggregator(committed=5).ready(0, 1, 2).evaluator()
+    evaluated = record(6, 0, 1, 2, expects_evaluation=True, **fields)
+    return settled(job.in_round(6, 0, 1, 2), ready.round(6, RoundState.EVALUATED, record=evaluated))[0]
+
+
+@pytest.mark.parametrize(("total", "before"), [(9, 2), (6, 0)], ids=["as soon as it is known", "at its end"])
+def test_a_job_without_an_objective_fails_and_has_no_result(total, before):
+    known = Divergence(metric="loss", first_loss=2.0, lowest_loss=0.5, last_loss=4.0, rounds=before)
+    job = decided_after(PLAIN.rounds(total).committed(5).with_status(divergence=known), metrics={"loss": 80.0})
+    assert (job.status.phase, job.status.reason, resulting_model(job)) == (Phase.FAILED, Reason.DIVERGED, None)
+    assert "loss rose from 0.5 to 80; lower the learning rate, or set spec.objective" in job.status.message
+
+
+def test_a_weight_beyond_float16_fails_the_job_at_once():
+    job = decided_after(PLAIN.committed(5), metrics={"loss": 0.1}, overflow="scale")
+    assert (job.status.phase, job.status.reason) == (Phase.FAILED, Reason.DIVERGED)
+    assert "the tensor 'scale', rounded to its type float16" in job.status.message
 
 
 def test_the_next_round_begins_from_the_best_model_with_half_the_learning_rate():
@@ -90,10 +146,10 @@ def test_the_learning_rate_stays_halved_and_later_rounds_begin_from_the_newest_m
 
 
 def test_the_second_time_the_job_fails_and_the_best_model_is_kept():
-    job = minimising(divergence=recovered(rounds=3))
+    job = minimising(divergence=recovered(rounds=3, metric="loss", last_loss=90.0))
     written, _ = settled(job, seen().aggregator(committed=5).ready(0, 1, 2).evaluator())
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.DIVERGED)
-    assert "loss was over 10 times the lowest (0.5) for 3 rounds, 90 now" in written.status.message
+    assert "loss rose from 0.5 to 90" in written.status.message
     assert "the best model is that of round 2" in written.status.message
     assert written.status.best == BEST
 
@@ -102,13 +158,15 @@ def test_where_there_is_no_best_model_yet_the_job_fails():
     job = minimising(divergence=Divergence(rounds=3)).with_status(best=None, metrics=())
     written, _ = settled(job, seen().aggregator(committed=5).ready(0, 1, 2).evaluator())
     assert (written.status.phase, written.status.reason) == (Phase.FAILED, Reason.DIVERGED)
-    assert written.status.message == "loss is not finite"
+    assert written.status.message == "the training diverged: loss is not finite; lower the learning rate"
 
 
-def test_a_job_with_no_rounds_left_still_completes():
+@pytest.mark.parametrize(("best", "phase"), [(2, Phase.COMPLETE), (1, Phase.FAILED)])
+def test_a_job_with_no_rounds_left_completes_with_its_best_model_unless_that_is_the_first(best, phase):
     job = minimising(divergence=Divergence(lowest_loss=0.5, rounds=3)).rounds(5)
+    job = job.with_status(best=BestModel(round=best, value=0.5, digest=chain_digest(best)))
     written, _ = settled(job, seen().aggregator(committed=5).ready(0, 1, 2).evaluator())
-    assert written.status.phase is Phase.COMPLETE
+    assert (written.status.phase, resulting_model(written).round) == (phase, best)
 
 
 def exploding(**status):
@@ -141,9 +199,12 @@ def test_without_a_best_model_the_round_is_retried_from_the_newest():
     assert written.status.divergence.recovery.base.round == 5
 
 
-def test_adopted_rounds_are_checked_for_divergence():
-    job = minimising(divergence=Divergence(lowest_loss=0.5, rounds=1)).in_round(6, 0, 1, 2)
-    evaluated = record(6, 0, 1, 2, expects_evaluation=True, metrics={"loss": 80.0})
-    ready = seen().aggregator(committed=5).ready(0, 1, 2).evaluator()
-    written, _ = settled(job, ready.round(6, RoundState.EVALUATED, record=evaluated))
-    assert written.status.divergence == Divergence(lowest_loss=0.5, rounds=2)
+def test_a_stored_state_without_the_name_of_its_loss_goes_on_counting():
+    job = decided_after(minimising(divergence=Divergence(lowest_loss=0.5, rounds=1)), metrics={"loss": 80.0})
+    assert job.status.divergence == Divergence(metric="loss", lowest_loss=0.5, last_loss=80.0, rounds=2)
+
+
+@pytest.mark.parametrize(("last_value", "result"), [(0.5, 6), (90.0, 2)], ids=["improving", "worsening"])
+def test_if_the_evaluations_break_off_the_newest_model_is_the_result_unless_it_got_worse(last_value, result):
+    job = minimising().rounds(6).with_status(metrics=(Metric(name="loss", value=last_value),))
+    assert resulting_model(decided_after(job, evaluation_problem="the evaluator did not answer")).round == result

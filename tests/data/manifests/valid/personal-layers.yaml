@@ -1,0 +1,9 @@
+apiVersion: fedjob.dev/v1alpha1
+kind: FederatedJob
+metadata: {name: personal-layers}
+spec:
+  rounds: 3
+  data: {name: digits, partition: {scheme: IID}}
+  clientGroups:
+  - {name: clients, replicas: 2}
+  model: {name: mlp, exclude: ["?2"]}
