@@ -25,14 +25,15 @@ OTHER_DATA = {
 }
 OTHERS = {
     **EVERYTHING,
-    "model": {**EVERYTHING["model"], "initFrom": {"claim": {"name": "models", "path": "a"}}},
+    "model": {**EVERYTHING["model"], "initFrom": {"claim": {"name": "models", "path": "a"}}, "exclude": ["a"]},
+    "serve": {},
     "data": {"name": "mnist", "partition": {"scheme": "Shards", "shardsPerClient": 2}},
     "clientGroups": [
         {"name": "a", "replicas": 20, "data": OTHER_DATA},
         {"name": "b", "replicas": 20, "data": {"partition": {"scheme": "Shards", "shardsPerClient": 2}}},
     ],
     "aggregator": {"storage": {"claimName": "mine"}},
-    "evaluation": {"data": {"maxTrainSamples": 5}},
+    "evaluation": {"modes": ["Clients"], "data": {"maxTrainSamples": 5}},
 }
 """Fields that conflict with the largest manifest."""
 NUMBERS = count(1)

@@ -49,9 +49,10 @@ from fedjob._results.weights import counts_examples
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import rounds_text
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, resulting_metrics
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._report.privacy import Privacy, privacy_of
 from fedjob_protocol._numerics.tensors import Block
 from fedjob_protocol._runtime.garbage import collector_paused
@@ -122,13 +123,13 @@ class Run:
 
     @property
     def digest(self) -> str | None:
-        """SHA-256 of the newest model and its history; `None` before there is one."""
-        return model.digest if (model := self.status.model) else None
+        """SHA-256 of the model that `model` returns, and of its history; `None` if there is none."""
+        return model.digest if (model := resulting_model(self._source.load())) else None
 
     @property
     def metrics(self) -> dict[str, float]:
-        """Metrics of the last evaluation."""
-        return {metric.name: metric.value for metric in self.status.metrics}
+        """Metrics of the resulting model; while the job trains, those of the last evaluation."""
+        return {metric.name: metric.value for metric in resulting_metrics(self.status)}
 
     @property
     def files(self) -> list[str]:

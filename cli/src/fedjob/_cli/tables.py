@@ -16,6 +16,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._results.progress import rounded
 from fedjob_operator._api.resolve import rounds_text
+from fedjob_operator._api.status import resulting_metrics
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import is_finished
@@ -84,7 +85,7 @@ def _run_row(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> d
         "phase": "Interrupted" if is_interrupted else job.status.phase.value,
         "committed": job.status.rounds.committed,
         "rounds": job.spec.rounds,
-        "metrics": {metric.name: metric.value for metric in job.status.metrics},
+        "metrics": {metric.name: metric.value for metric in resulting_metrics(job.status)},
         "differs": {name: its_fields.get(name) for name in sorted(differing)},
     }
 

@@ -56,6 +56,7 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import server_config
 from fedjob_operator._core.state.clients import external_groups
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.parameters import training_problems
 from fedjob_protocol._codes import routes
@@ -77,6 +78,7 @@ from fedjob_protocol._runtime.forkserver import ForkServer
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import IS_UNIX
+from fedjob_protocol.aggregator_api import checkpoint_name
 
 WAIT_SECONDS: Final = 20.0
 """Longest time that a request for the next session waits."""
@@ -237,12 +239,12 @@ class SessionServer:
         )
 
     def _last_model(self, sessions: list[SessionSummary]) -> tuple[FederatedJob, Path] | None:
-        """Return the newest of these sessions with a model, and the checkpoint that it ended with."""
+        """Return the newest of these sessions with a model, and the checkpoint of its result."""
         for summary in reversed(sessions):
             folder = self._session_folder(summary.number)
             job = folder.load()
-            if job.status.model is not None and job.status.model.path is not None:
-                return job, (folder.path / leader_folder(job) / job.status.model.path).resolve()
+            if result := resulting_model(job):
+                return job, (folder.path / leader_folder(job) / checkpoint_name(result.round)).resolve()
         return None
 
     async def _load_model(self, finished: list[SessionSummary]) -> None:
@@ -253,7 +255,7 @@ class SessionServer:
         if is_script(job.spec.client_groups[0].trainer):
             inform(f"note: a script cannot predict, so this server has no /predict; the model is {file}")
             return
-        digest = job.status.model.digest if job.status.model else ""
+        digest = result.digest if (result := resulting_model(job)) else ""
         home = self._settings.trainer_path
         config = server_config(job, digest=digest, model_file=str(file), trainer_path=home)
         try:

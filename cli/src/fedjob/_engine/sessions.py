@@ -30,9 +30,11 @@ from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import clients_per_round, federation_of, over_select
 from fedjob_operator._api.spec import External
+from fedjob_operator._api.status import resulting_metrics
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
+from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.rules import local_notes
 from fedjob_protocol._messages.registration import (
@@ -246,8 +248,8 @@ def session_summary(number: int, job: FederatedJob, before: float | None) -> Ses
         rounds=max(status.rounds.committed, 0),
         metric=metric,
         before=before if job.spec.model.init_from else None,
-        after=next((measured.value for measured in status.metrics if measured.name == metric), None),
-        digest=status.model.digest if status.model else None,
+        after=next((measured.value for measured in resulting_metrics(status) if measured.name == metric), None),
+        digest=result.digest if (result := resulting_model(job)) else None,
         learning_rate=training.learning_rate,
         epochs=training.epochs,
         batch_size=training.batch_size,

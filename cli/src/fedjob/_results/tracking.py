@@ -169,8 +169,8 @@ class MlflowRun:
         """Record the result and the digest, store the best model, and end the run."""
         status = job.status
         with self._in_run():
-            if status.model:
-                self._client.set_tag(self._run, "digest", status.model.digest)
+            if result := resulting_model(job):
+                self._client.set_tag(self._run, "digest", result.digest)
             ended = {Phase.COMPLETE: "FINISHED", Phase.FAILED: "FAILED"}.get(status.phase, "KILLED")
             try:
                 if model:

@@ -384,6 +384,8 @@ class BestModel(Answer):
     """Value of the objective's metric."""
     examples: Counter | None = None
     """With `model.exclude`: the examples behind the value. A round in which more clients evaluate replaces it."""
+    metrics: tuple[Metric, ...] | None = Field(default=None, max_length=MAX_METRICS)
+    """All metrics of the best model."""
     digest: Digest
     """Digest of its checkpoint."""
 
@@ -877,6 +879,12 @@ def may_correct_code(status: FederatedJobStatus) -> bool:
     if status.code and not status.code.is_prepared:
         return status.completion_time is None
     return status.start_time is None and status.volume is None and status.completion_time is None
+
+
+def resulting_metrics(status: FederatedJobStatus) -> tuple[Metric, ...]:
+    """Return the metrics of the job's result, or while it trains, those of the last evaluation."""
+    of_best = status.best.metrics if status.best and status.completion_time else None
+    return of_best or status.metrics
 
 
 def training_end(status: FederatedJobStatus) -> TrainingEnd | None:

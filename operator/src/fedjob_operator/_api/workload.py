@@ -68,7 +68,6 @@ class WorkloadRules:
         return spec.rounds
 
 
-
 def built_in_model_name(spec: FederatedJobSpec) -> str | None:
     """Return the name of the job's model; ``None`` if all groups have custom trainers, which may use any name."""
     if any(group.trainer is None for group in spec.client_groups):

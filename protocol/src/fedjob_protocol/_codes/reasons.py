@@ -608,10 +608,7 @@ class Reason(StrEnum):
     DIVERGED = (
         "Diverged",
         "The loss has grown tenfold or is not finite, or a weight has outgrown float16. The best model is kept.",
-        (
-            "Start a new job with a lower `learningRate`, from the best model if there is one: `initFrom`, "
-            "`checkpoint: Best`."
-        ),
+        "Start a new job with a lower `learningRate`. If there is a best model, `initFrom` starts from it.",
     )
     MODEL_UNCHANGED = (
         "ModelUnchanged",

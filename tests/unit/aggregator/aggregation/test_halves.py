@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 
 from fedjob_aggregator._aggregation import kernels
+from fedjob_aggregator._aggregation.downloads import Checksummer
 from fedjob_protocol._numerics import halves
-from fedjob_protocol._numerics.tensors import HALF_TYPES, DType
+from fedjob_protocol._numerics.tensors import HALF_TYPES, DType, encode
 
 EVERY_PATTERN = np.arange(1 << 16, dtype=np.uint16)
 both_types = pytest.mark.parametrize("dtype", HALF_TYPES)
@@ -64,3 +65,14 @@ def test_the_largest_half_is_found_whatever_its_sign(dtype, values):
 def test_bfloat16_takes_part_in_no_arithmetic():
     with pytest.raises(TypeError):
         np.zeros(2, DType.BF16.numpy) + 1
+
+
+@pytest.mark.parametrize(
+    ("dtype", "value", "overflow"), [(DType.F16, 65519, None), (DType.F16, -65520, "w"), (DType.BF16, 1e6, None)]
+)
+def test_a_checkpoint_names_a_tensor_that_its_type_cannot_hold(dtype, value, overflow):
+    file = memoryview(encode({"w": np.array([1, value], np.float32)}))
+    checksummer = Checksummer(8, {"w": dtype}, halves)
+    checksummer.feed(file[:-8])
+    checksummer.feed(file[-8:])
+    assert checksummer.overflow == overflow

@@ -25,6 +25,7 @@ from fedjob_operator._api.status import (
     FederatedJobStatus,
     JobWarning,
     Summary,
+    resulting_metrics,
     training_end,
 )
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
@@ -287,10 +288,11 @@ def _with_silence(status: FederatedJobStatus, message: str) -> str:
 
 def _metric_text(job: FederatedJob, status: FederatedJobStatus) -> str:
     """Return the objective's metric, or the first one there is."""
-    if not status.metrics:
+    metrics = resulting_metrics(status)
+    if not metrics:
         return ""
     wanted = job.spec.objective.metric if job.spec.objective else "accuracy"
-    metric = next((item for item in status.metrics if item.name == wanted), status.metrics[0])
+    metric = next((item for item in metrics if item.name == wanted), metrics[0])
     return f"{metric.name} {metric.value:.4f}"
 
 

@@ -77,7 +77,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
             model = BestModel(round=record.round, value=value, digest=record.digest, examples=examples)
             beats = partial(improves, spec, metrics, examples=examples)
             if beats(status.best):
-                update["best"] = model
+                update["best"] = model.model_copy(update={"metrics": row.metrics})
             # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.
             if spec.stop and beats(status.last_improvement, min_delta=spec.stop.min_delta):
                 update["last_improvement"] = model
