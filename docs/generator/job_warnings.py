@@ -5,13 +5,6 @@ from typing import Final
 from generator.markdown import code, page, table
 
 WARNINGS: Final = {
-    "Scripts": {
-        "TrainedOutsideModel": "A [script](../training/scripts.md) trains parameters that the job's model lacks.",
-        "OtherWeightsEvaluated": "A script's metrics are not those of the global model, but of an EMA, for example.",
-        "GlobalModelIgnored": "A script's loop or optimizer continues from its own copy of the weights.",
-        "BuffersDiffer": "The initial model has replaced a constant that a client has computed, such as `pos_weight`.",
-        "ScheduleNotKept": "A script steps a learning rate schedule that is not in `keep`.",
-    },
     "Training": {
         "NoExamples": "A client has no training examples, so its weight is 0.",
         "ZeroUpdate": (
@@ -152,5 +145,5 @@ def job_warnings() -> str:
         "them.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
-        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic`, `SharedFile`, and the warnings about scripts.",
+        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic` and `SharedFile`.",
     )

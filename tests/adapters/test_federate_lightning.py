@@ -138,10 +138,10 @@ def test_a_restart_changes_nothing(training, own):
 @pytest.mark.parametrize(
     ("settings", "rates", "message"),
     [
-        ({"schedule": by_epoch}, [0.1, 0.05], "raise max_epochs.*2 of 2 epochs"),
+        ({"schedule": by_epoch}, [0.1, 0.1, 0.05], "raise max_epochs.*9 of 10 steps"),
         ({"schedule": by_step}, [0.1, 0.07, 0.04], "raise max_epochs.*9 of 10 steps"),
-        ({"schedule": halving, "max_steps": 9}, [0.1, 0.05, 0.025], "raise max_steps.*9 of 9 steps"),
-        ({"schedule": ending_early}, [0.1], "not above 0 in any step of round 2"),
+        ({"schedule": halving, "max_steps": 9}, [0.1, 0.1, 0.05], "raise max_steps.*9 of 9 steps"),
+        ({"schedule": ending_early}, [0.1, 0.1], "not above 0 in any step of round 3"),
     ],
 )
 def test_the_schedule_continues_and_its_end_is_an_error(settings, rates, message):
@@ -178,7 +178,6 @@ class Stopper(callbacks.Callback):
         ({"devices": 2}, "processes is 2.*torchrunProcesses"),
         ({"strategy": "ddp_spawn"}, "spawns or forks"),
         ({"reload_dataloaders_every_n_epochs": 1}, "reload_dataloaders"),
-        ({"loader": in_order}, "skip the same examples"),
         ({"loader": partial(DataLoader, ROWS, 20, drop_last=True)}, "no batch"),
     ],
 )

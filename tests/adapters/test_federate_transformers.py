@@ -133,7 +133,6 @@ def having(**attributes):
         ({"callbacks": [Stopper]}, "asked to end the training"),
         ({"load_best_model_at_end": True, "eval_strategy": "steps"}, "load_best_model_at_end"),
         ({"learning_rate": 0.0}, "not above 0 in any step of round 1"),
-        ({"train_sampling_strategy": "sequential"}, "skip the same examples"),
         ({"max_steps": 9, **having(train_dataset=Stream())}, "no dataset with a length"),
     ],
 )

@@ -149,7 +149,6 @@ def assert_equals_alone(own, tolerance=1e-9):
     for steps in DISTURBED:
         disturbed.run(own, steps)
     assert disturbed.outcome() == calm.outcome()
-    assert not calm.noticed | disturbed.noticed
     return calm
 
 

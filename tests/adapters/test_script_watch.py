@@ -1,4 +1,4 @@
-"""What a script's process notices about the weights that it trains and evaluates, and what it leaves alone."""
+"""What a script's process refuses in the weights that it trains and evaluates, and what it leaves alone."""
 
 import copy
 from functools import partial
@@ -10,23 +10,31 @@ from torch import nn, optim
 from torch.optim.swa_utils import AveragedModel, get_ema_multi_avg_fn
 
 from fedjob_client import script
-from fedjob_client.errors import TrainerError
+from fedjob_client.errors import ScriptFaultError, TrainerError
+from fedjob_client.script._watch import faults
 from tests.adapters.driven_scripts import OneClientJob
-from tests.adapters.test_script_alone import OPTIMIZERS, SCHEDULES, backward, loss_of, network, scheduled
+from tests.adapters.test_script_alone import OPTIMIZERS, backward, loss_of, network
 
-OUTSIDE = "TrainedOutsideModel"
-OTHER = "OtherWeightsEvaluated"
-IGNORED = "GlobalModelIgnored"
+OUTSIDE = faults.TRAINED_OUTSIDE
+OTHER = faults.OTHER_WEIGHTS
+IGNORED = faults.MODEL_IGNORED
 X = torch.randn(8, 4, generator=torch.Generator().manual_seed(1))
 
 
-def noticed(own, steps="e0 t1 e1 t2 e2 t3 e3"):
-    return OneClientJob(share=0.5).run(own, steps).noticed
+def fault(own, steps="e0 t1 e1 t2 e2 t3 e3", job=None):
+    """Return what the server may read of a script's fault; ``None`` if it has none."""
+    try:
+        (job or OneClientJob(share=0.5)).run(own, steps)
+    except ScriptFaultError as error:
+        return error.public
+    return None
 
 
-def loop(model, keep, train, measure=None):
+def loop(model, keep, train, measure=None, **options):
     measure = measure or partial(model, X)
-    for epoch in script.rounds(model, keep=keep, evaluate=lambda: {"mean": measure().mean(), "num_examples": 8}):
+    for epoch in script.rounds(
+        model, keep=keep, evaluate=lambda: {"mean": measure().mean(), "num_examples": 8}, **options
+    ):
         train()
         epoch.report(8)
 
@@ -211,8 +219,8 @@ def one_step_of_one_weight():
         (partial(holding, "Lookahead"), IGNORED),
     ],
 )
-def test_other_weights_are_noticed(own, expected):
-    assert noticed(own) == {expected}
+def test_other_weights_are_refused(own, expected):
+    assert fault(own) == expected
 
 
 @pytest.mark.parametrize(
@@ -230,44 +238,22 @@ def test_other_weights_are_noticed(own, expected):
     ],
 )
 def test_an_ordinary_script_raises_no_alarm(own):
-    assert not noticed(own)
+    assert fault(own) is None
 
 
 @pytest.mark.parametrize(
     ("own", "step", "expected"), [(partial(holding, "master"), "t2", IGNORED), (partial(averaged, "ema"), "e1", OTHER)]
 )
 def test_a_process_that_serves_one_step_notices_as_much(own, step, expected):
-    assert OneClientJob(share=0.5).run(own, "t1").run(own, step).noticed == {expected}
+    assert fault(own, step, OneClientJob(share=0.5).run(own, "t1")) == expected
 
 
 def test_testing_an_evaluation_changes_no_result():
-    own = partial(averaged, "arrays")
+    own = partial(averaged, "model")
     assert OneClientJob().run(own, "t1 e1 t2").outcome() == OneClientJob().run(own, "t1 t2").outcome()
 
 
-@pytest.mark.parametrize("name", ["Step", "Plateau", "Sequential"])
-def test_a_schedule_that_keep_lacks_is_noticed_in_its_first_round(name, monkeypatch):
-    rounds = script.rounds
-    monkeypatch.setattr(script, "rounds", lambda model, keep, **_: rounds(model, keep=keep[:1]))
-    assert noticed(partial(scheduled, OPTIMIZERS["SGD"], SCHEDULES[name]), "t1") == {"ScheduleNotKept"}
-
-
-@pytest.mark.parametrize(("steps", "expected"), [(True, {"ScheduleNotKept"}), (False, set())])
-def test_a_kept_variable_does_not_hide_a_schedule_that_is_used(steps, expected):
-    def own():
-        model, optimizer = start()
-        schedule = optim.lr_scheduler.StepLR(optimizer, 50)
-        best = 1.0  # noqa: F841
-        for epoch in script.rounds(model, keep=[optimizer, "best"]):
-            descend(optimizer, model)
-            if steps:
-                schedule.step()
-            epoch.report(8)
-
-    assert noticed(own, "t1") == expected
-
-
-def with_buffers(weight):
+def with_buffers(weight, **options):
     model = network(torch.float32)
     model.register_buffer("weights", torch.tensor([1.0, weight]))
     model.register_buffer("common", torch.arange(3.0))
@@ -275,14 +261,113 @@ def with_buffers(weight):
     model.scale = nn.Parameter(torch.tensor(weight), requires_grad=False)
     model[0].requires_grad_(False).weight.mul_(weight)
     model[3].bias.data.fill_(weight)
-    loop(model, [], lambda: model.running.add_(loss_of(model).detach()))
+    loop(model, [], lambda: model.running.add_(loss_of(model).detach()), **options)
 
 
-@pytest.mark.parametrize(("weight", "replaced"), [(2.5, {"weights", "scale"}), (2.000001, set())])
-def test_constants_that_the_initial_model_replaces_are_named(weight, replaced):
-    job = OneClientJob().run(partial(with_buffers, 2.0), "").run(partial(with_buffers, weight), "t1")
-    assert set(job.results[1].observed.replaced) == replaced
-    assert job.noticed == ({"BuffersDiffer"} if replaced else set())
+@pytest.mark.parametrize("steps", ["t1", "s1 s2 t3"])
+def test_constants_that_the_initial_model_would_replace_are_refused(steps):
+    job = OneClientJob().run(partial(with_buffers, 2.0), "")
+    with pytest.raises(ScriptFaultError, match=r"model.exclude.*they are scale, weights$"):
+        job.run(partial(with_buffers, 2.5), steps)
+
+
+@pytest.mark.parametrize(
+    "own", [partial(with_buffers, 2.000001), partial(with_buffers, 2.5, also_shared=["weights", "scale"])]
+)
+def test_constants_may_be_rounded_or_declared(own):
+    assert fault(own, "t1 t2", OneClientJob().run(partial(with_buffers, 2.0), "")) is None
+
+
+@pytest.mark.parametrize("weight", [2.0, 2.5])
+def test_with_differential_privacy_the_values_of_constants_do_not_matter(weight):
+    job = OneClientJob(is_private=True).run(partial(with_buffers, 2.0), "")
+    assert fault(partial(with_buffers, weight), "t1", job) == faults.CONSTANTS_UNDECLARED
+    assert fault(partial(with_buffers, weight, also_shared=["*"]), "t1", job) is None
+
+
+def test_arrays_that_are_trained_in_turns_are_no_constants():
+    def own():
+        arrays = {"even": np.array([2.0, 3.0]), "odd": np.array([4.0, 5.0])}
+        for epoch in script.rounds(arrays):
+            arrays["odd" if epoch % 2 else "even"] += 1
+            epoch.report(1)
+
+    job = OneClientJob().run(own, "t1 t2").run(own, "t3")
+    assert [list(array) for array in job.models[3].values()] == [[4, 5], [5, 6]]
+
+
+def anchored(way):
+    """Pull the model towards a copy from before the loop."""
+    model, optimizer = start()
+    anchor = copy.deepcopy(model).requires_grad_(False)
+
+    def train():
+        if way == "filled":
+            anchor.load_state_dict(model.state_dict())
+        descend(optimizer, model if way == "unused" else lambda x: 2 * model(x) - anchor(x))
+
+    loop(model, [optimizer], train, independent=[anchor] * (way == "declared"))
+
+
+@pytest.mark.parametrize(
+    ("way", "shift", "expected"),
+    [
+        ("read", 1, faults.STALE_COPY),
+        ("read", 0, None),
+        ("filled", 1, None),
+        ("unused", 1, None),
+        ("declared", 1, None),
+    ],
+)
+def test_a_copy_that_lacks_the_model_of_init_from_must_not_be_read(way, shift, expected):
+    origin = {name: value.numpy() + shift for name, value in network(torch.float32).state_dict().items()}
+    assert fault(partial(anchored, way), "t1 e1 t2", OneClientJob(origin=origin)) == expected
+
+
+class DeepSpeedEngine(nn.Module):
+    """Holds a module, as its namesake does."""
+
+    def __init__(self, module):
+        super().__init__()
+        self.module = module
+
+
+@pytest.mark.parametrize("passed", ["engine", "module", "shards"])
+def test_deepspeed_is_refused_by_name(passed):
+    def own():
+        model, _ = start()
+        if passed == "shards":
+            model[0].weight.ds_id = 0
+        engine = None if passed == "shards" else DeepSpeedEngine(model)
+        loop(engine if passed == "engine" else model, [], list)
+
+    with pytest.raises(TrainerError, match="DeepSpeed divides the model"):
+        OneClientJob().run(own, "")
+
+
+def test_a_sharded_teacher_is_allowed():
+    def own():
+        model, optimizer = start()
+        engine = DeepSpeedEngine(nn.Linear(4, 1).requires_grad_(False))
+        loop(model, [optimizer], partial(descend, optimizer, lambda x: model(x) - engine.module(x)))
+
+    assert fault(own) is None
+
+
+def test_a_script_that_adds_the_term_of_fedprox_does_not_double_it():
+    def own():
+        model = nn.Linear(1, 1, bias=False)
+        optimizer = optim.SGD(model.parameters(), 0.1)
+        for epoch in script.rounds(model):
+            first = model.weight.detach().clone()
+            for _ in range(2):
+                optimizer.zero_grad()
+                (model.weight + epoch.config.proximal_mu / 2 * (model.weight - first).square()).backward()
+                optimizer.step()
+            epoch.report(1)
+
+    delta = OneClientJob(proximal_mu=3.0).run(own, "t1").results[1].change.delta
+    assert delta["weight"].item() == pytest.approx(-0.1 - 0.1 * (1 - 3 * 0.1))
 
 
 def test_a_dict_whose_name_is_bound_anew_is_refused():
@@ -297,7 +382,7 @@ def test_a_dict_whose_name_is_bound_anew_is_refused():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("is_ema", "expected"), [(False, set()), (True, {OTHER})])
+@pytest.mark.parametrize(("is_ema", "expected"), [(False, None), (True, OTHER)])
 def test_a_compiled_module_is_watched_without_being_compiled_again(is_ema, expected):
     graphs = []
 
@@ -312,5 +397,5 @@ def test_a_compiled_module_is_watched_without_being_compiled_again(is_ema, expec
         train = lambda: (descend(optimizer, model), ema.update_parameters(model))  # noqa: E731
         loop(model, [optimizer, ema], train, partial(compiled, X))
 
-    assert noticed(own) == expected
+    assert fault(own) == expected
     assert len(graphs) == 1

@@ -12,7 +12,7 @@ import torch
 from fedjob_client import script
 from fedjob_client._training.training import fitted
 from fedjob_client.errors import TrainerError
-from fedjob_client.script._module import _warn_of_new_tokens
+from fedjob_client.script._module import _lacks_new_tokens
 from fedjob_protocol._numerics.seeds import training_seed
 from tests.adapters.test_first_job import follow
 from tests.support.repository import ROOT, blocks
@@ -148,7 +148,6 @@ def test_frozen_weights_and_classes_are_compared_and_must_not_change(start):
     client = start(edited(SCRIPT, before=before, within="layer.bias += epoch").replace(", schedule]", "]"))
     assert "0.weight" not in client.base
     _, meaning = client.job.meaning.observed(client.job.trainer, lambda: client.train(1))
-    assert client.trainer.noticed == {"ScheduleNotKept": "keep lacks the schedule CosineAnnealingLR"}
     assert (meaning.frozen.tensors, meaning.classes.count) == (2, 2)
     with pytest.raises(TrainerError, match=r"changed 0.bias.*also_shared.* in script.rounds"):
         client.train(2)
@@ -234,9 +233,9 @@ def test_the_commands_of_the_guide_train_its_script(tmp_path):
 
 
 @slow
-@pytest.mark.parametrize(("tokens", "saved", "warns"), [(8, None, False), (9, None, True), (9, ["wte"], False)])
+@pytest.mark.parametrize(("tokens", "saved", "lacks"), [(8, None, False), (9, None, True), (9, ["wte"], False)])
 @pytest.mark.filterwarnings("ignore::UserWarning")
-def test_new_tokens_that_an_adapter_would_lack_are_named(tmp_path, caplog, tokens, saved, warns):
+def test_new_tokens_that_an_adapter_would_lack_are_found(tmp_path, tokens, saved, lacks):
     peft = pytest.importorskip("peft")
     transformers = pytest.importorskip("transformers")
     config = transformers.GPT2Config(vocab_size=8, n_embd=4, n_head=1, n_layer=1)
@@ -244,5 +243,4 @@ def test_new_tokens_that_an_adapter_would_lack_are_named(tmp_path, caplog, token
     base = transformers.GPT2Model.from_pretrained(tmp_path)
     base.resize_token_embeddings(tokens)
     model = peft.get_peft_model(base, peft.LoraConfig(modules_to_save=saved))
-    _warn_of_new_tokens(model, [item for item in model.parameters() if item.requires_grad])
-    assert ("lacks the embeddings" in caplog.text) == warns
+    assert _lacks_new_tokens(model, [item for item in model.parameters() if item.requires_grad]) == lacks

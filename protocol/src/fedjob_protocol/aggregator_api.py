@@ -336,16 +336,6 @@ class Notice(StrEnum):
     """The client's files are no longer those that its process began with."""
     SHARED_FILE = "SharedFile"
     """It has read a file that another client on its machine has written. A member never sends this."""
-    TRAINED_OUTSIDE_MODEL = "TrainedOutsideModel"
-    """Its script trains parameters that the job's model lacks."""
-    OTHER_WEIGHTS_EVALUATED = "OtherWeightsEvaluated"
-    """Its script's evaluation uses other weights than the global model's."""
-    GLOBAL_MODEL_IGNORED = "GlobalModelIgnored"
-    """Its script's training continues from weights of its own."""
-    BUFFERS_DIFFER = "BuffersDiffer"
-    """Its script has created a constant with other values than the initial model has."""
-    SCHEDULE_NOT_KEPT = "ScheduleNotKept"
-    """Its script steps a schedule that a restart would begin anew."""
 
 
 class TrainingReport(Provenance):
@@ -365,8 +355,6 @@ class TrainingReport(Provenance):
     """Fields of the settings for training and data that the job sets, and that the trainer did not read."""
     notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
     """Members of `Notice`; strings, because a newer peer may know more."""
-    replaced: tuple[Name, ...] | None = Field(default=None, max_length=3, exclude_if=is_absent)
-    """With the notice ``BuffersDiffer``: the names of some of these tensors in the job's model."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)
     """The privacy budget for records that this client has spent in this job, including this training."""
     state_since: RoundNumber | None = Field(default=None, exclude_if=is_absent)

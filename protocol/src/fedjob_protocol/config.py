@@ -215,6 +215,8 @@ class ClientConfig(Message):
     """For a script: the number of client indices in the job. A member gets none, since it trains on all its data."""
     startup_seconds: int | None = Field(default=None, ge=1, exclude_if=is_absent)
     """For a script: the job's time limit for its start. A member gets none, since a change would void its approval."""
+    has_origin: bool = Field(default=False, exclude_if=is_absent)
+    """For a script: the job begins with the model of ``initFrom``."""
     device: Device = Device.AUTO
     model_file: str | None = None
     """Checkpoint to start with: served by ``/predict``, and uploaded by ``/v1/init`` if the job sets ``initFrom``."""

@@ -4,7 +4,6 @@ import numpy as np
 import psutil
 import pytest
 
-import fedjob as api
 from fedjob_client.errors import TrainerError
 from fedjob_protocol._numerics.seeds import training_seed
 from tests.support.runs import Folder, assert_gone, fedjob, live_run
@@ -130,30 +129,40 @@ for epoch in script.rounds(model, keep=[state], evaluate=validate):
 MASKED = {"privacy": {"secureAggregation": {}}}
 
 
+ALIKE = AVERAGED.replace("1.0 + index", "2.0")
+
+
 @pytest.mark.parametrize(
-    ("spec", "tensors"), [({"rounds": 1}, "balance"), pytest.param(MASKED, "tensors, which", marks=pytest.mark.slow)]
+    ("text", "spec", "words"),
+    [
+        (AVERAGED, {"minClients": 1}, "they are balance"),
+        (ALIKE, {"evaluation": {"modes": ["Clients"]}}, "evaluates other weights"),
+        pytest.param(ALIKE, {"evaluation": {"modes": ["Clients"]}, **MASKED}, "other weights", marks=pytest.mark.slow),
+    ],
+    ids=["constants", "average", "masked"],
 )
-def test_other_weights_and_buffers_reach_the_status_and_the_report(tmp_path, spec, tensors):
-    folder = run(script_job(tmp_path, AVERAGED, {"replicas": 3}, evaluation={"modes": ["Clients"]}, **spec))
-    warnings = {warning.reason: warning.message for warning in folder.status().warnings}
-    assert f"other values of {tensors}" in warnings["BuffersDiffer"]
-    assert "replaced this client's balance" in folder.log("client-2")
-    assert {warnings["BuffersDiffer"], warnings["OtherWeightsEvaluated"]} <= set(
-        api.open(folder.path).report().warnings
-    )
+def test_a_fault_of_one_script_fails_the_job(tmp_path, text, spec, words):
+    fedjob("run", script_job(tmp_path, text, {"replicas": 3}, rounds=1, **spec), "--dir", "run", cwd=tmp_path)
+    status = Folder(tmp_path / "run").status()
+    assert status.reason == "ScriptFault"
+    assert words in status.message
 
 
 @pytest.mark.slow
-def test_check_warns_of_all_that_a_script_does_beside_the_model(tmp_path):
-    text = edited(AVERAGED, within='state["own"] += 0.3; model["w"][:] = state["own"]')
-    done = fedjob("check", script_job(tmp_path, text, {"replicas": 2}), cwd=tmp_path)
-    assert done.returncode == 0, done.stdout + done.stderr
-    for words in (
-        "clients-0 evaluates other weights",
-        "clients-0 continues from",
-        "clients-1 has created other values",
-    ):
-        assert f"warning: the script at {words}" in done.stderr
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        (ALIKE, "evaluates other weights"),
+        (edited(ALIKE, within='state["own"] += 0.3; model["w"][:] = state["own"]'), "continues from its own copy"),
+        (AVERAGED, "they are balance"),
+    ],
+    ids=["average", "copy", "constants"],
+)
+def test_check_refuses_what_a_script_does_beside_the_model(tmp_path, text, words):
+    evaluation = {"modes": ["Clients"] if text == ALIKE else []}
+    done = fedjob("check", script_job(tmp_path, text, {"replicas": 2}, evaluation=evaluation), cwd=tmp_path)
+    assert done.returncode == 1
+    assert words in done.stderr
 
 
 IDLE = edited(within="model['w'][:] = before").replace("    rows =", "    before = model['w'].copy()\n    rows =")

@@ -73,6 +73,12 @@ class _MisuseError(TrainerError):
         self.public = public
 
 
+class ScriptFaultError(_MisuseError):
+    """A script would give a wrong model or wrong metrics. No other attempt would mend that, so the job fails."""
+
+    reason = Reason.SCRIPT_FAULT
+
+
 class ArchitectureError(ClientError):
     """The initial checkpoint has other tensors than the trainer's model."""
 

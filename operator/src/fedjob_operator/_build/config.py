@@ -4,8 +4,8 @@ It has all that stays the same over the rounds: model, data, trainer and privacy
 starts. A member, which its site starts, gets it in a request after it has registered.
 """
 
-from fedjob_operator._api.group_training import training_of, unequal_amounts
 from fedjob_operator._api.data_claims import as_mounted
+from fedjob_operator._api.group_training import training_of, unequal_amounts
 from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
@@ -48,7 +48,7 @@ from fedjob_protocol.config import (
 from fedjob_protocol.training import TrainingConfig
 
 
-def client_config(  # noqa: PLR0913 - named options
+def client_config(
     job: FederatedJob,
     *,
     role: PodRole,
@@ -107,6 +107,7 @@ def client_config(  # noqa: PLR0913 - named options
         torchrun_processes=group.torchrun_processes,
         clients=len(client_indices(job.status.layout)) if starts_script else None,
         startup_seconds=spec.startup_deadline_seconds if starts_script else None,
+        has_origin=is_script(group.trainer) and spec.model.init_from is not None,
         device=group.device,
         model_file=model_file,
         model_digest=model_digest,

@@ -615,6 +615,12 @@ class Reason(StrEnum):
         "All updates of a job with scripts were zero, so its model is the untrained one.",
         "Correct the script as the message says, and start a new job. `fedjob check` finds this beforehand.",
     )
+    SCRIPT_FAULT = (
+        "ScriptFault",
+        "A script trains or evaluates something else than the job's model, or does not fit its stored state.",
+        "Correct the script or the manifest as the message says. `fedjob check` finds most such faults beforehand.",
+        Trait.PERMANENT | Trait.ENDS_JOB,
+    )
     TABLE_MISMATCH = (
         "TableMismatch",
         "The data check found that the tables do not fit together; nothing was trained.",

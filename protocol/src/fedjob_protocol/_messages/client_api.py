@@ -202,8 +202,6 @@ class EvaluationView(Answer):
     """Sums for metrics over the examples of all clients, such as `rows`, `loss` and `correct`."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The classes of the held-out examples, and the base."""
-    notices: tuple[Name, ...] | None = Field(default=None, max_length=16, exclude_if=is_absent)
-    """Fixed words for warnings, as in the report of a training."""
     baseline: Baseline | None = Field(default=None, exclude_if=is_absent)
     """With ``training.localBaseline``: the comparison with the model that the client has trained alone."""
 

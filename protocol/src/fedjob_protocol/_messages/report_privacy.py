@@ -6,7 +6,6 @@ differential privacy, and *masks* for secure aggregation.
 
 from typing import Final, TypeVar
 
-from fedjob_protocol._messages.script_warnings import SCRIPT_WARNINGS
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 
@@ -31,7 +30,6 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
         Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,
         Notice.SHARED_FILE,
-        *SCRIPT_WARNINGS,  # without `replaced`, which would tell more about the site's figures
     }
 )
 """Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data.

@@ -5,10 +5,17 @@ its own configuration, so these messages tell it what the rest of the job would 
 from one client of a host to the next, for example through a global variable.
 """
 
+from typing import Final
+
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import Message
+
+UNCHANGED_REMEDY: Final = (
+    "let the loop change the very model that script.rounds got, with an optimizer that has its parameters and a "
+    "learning rate above 0; to evaluate a given model without training, set spec.model.initFrom"
+)
 
 
 class LeakCheck(Message):

@@ -44,7 +44,7 @@ def test_a_small_round_is_whole():
 def test_the_most_clients_and_metrics_keep_their_warnings():
     usual = {"metrics": METRICS, "machine": "m" * 256, "notices": ("NotDeterministic", "Rounded"), "labels": (9,) * 100}
     contributors = [contribution(client).model_copy(update=usual) for client in CLIENTS]
-    odd = {"notices": (Notice.ZERO_UPDATE, Notice.BUFFERS_DIFFER), "replaced": ("mask",), "unread": ("epochs",)}
+    odd = {"notices": (Notice.ZERO_UPDATE,), "unread": ("epochs",)}
     peak = {min(METRICS): 7.0}
     contributors[LAST] = contributors[LAST].model_copy(update={**odd, "examples": 0, "metrics": peak})
     evaluations = [
@@ -58,7 +58,7 @@ def test_the_most_clients_and_metrics_keep_their_warnings():
 
     warnings = with_warnings(JOB, (), abridged)
     assert warnings == with_warnings(JOB, (), done)
-    assert {"ZeroUpdate", "BuffersDiffer", "SettingIgnored", "NoExamples"} < {item.reason for item in warnings}
+    assert {"ZeroUpdate", "SettingIgnored", "NoExamples"} < {item.reason for item in warnings}
     assert non_finite_loss(JOB.spec, abridged) == f"the metric loss of client {LAST}"
     assert abridged.contributors[LAST].metrics == peak
     report = EvaluationReport(job_uid="job", term=1, digest=chain_digest(1), clients=evaluations)

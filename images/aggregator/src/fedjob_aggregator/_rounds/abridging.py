@@ -17,7 +17,6 @@ from fedjob_protocol.aggregator_api import (
     ClientEvaluation,
     Contribution,
     FailedClient,
-    Notice,
 )
 from fedjob_protocol.wire import MAX_METRICS, Answer
 
@@ -32,9 +31,7 @@ def abridged_contributors(contributors: Sequence[Contribution]) -> list[Contribu
     num_whole = _num_fitting(_without_epochs(item) for item in contributors)
     others = contributors[num_whole:]
     peaks = _peaks(others)
-    buffers_differ = (item for item in others if Notice.BUFFERS_DIFFER in (item.notices or ()))
-    names_tensors = next(buffers_differ, None)
-    brief = (_brief(item, peaks.get(item.client, {}), has_tensors=item is names_tensors) for item in others)
+    brief = (_brief(item, peaks.get(item.client, {})) for item in others)
     return [*map(_without_epochs, contributors[:num_whole]), *brief]
 
 
@@ -90,7 +87,7 @@ def _peaks(contributors: Iterable[Contribution]) -> dict[int, dict[str, float]]:
     return peaks
 
 
-def _brief(item: Contribution, metrics: dict[str, float], *, has_tensors: bool) -> Contribution:
+def _brief(item: Contribution, metrics: dict[str, float]) -> Contribution:
     return Contribution(
         client=item.client,
         name="",
@@ -103,7 +100,6 @@ def _brief(item: Contribution, metrics: dict[str, float], *, has_tensors: bool) 
         metrics=metrics,
         unread=item.unread,
         notices=item.notices,
-        replaced=item.replaced if has_tensors else None,
         spending=item.spending,
     )
 

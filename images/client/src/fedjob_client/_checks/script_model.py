@@ -17,11 +17,10 @@ from fedjob_client._program.loading import JobLoader
 from fedjob_client._scripts.trainer import ScriptTrainer
 from fedjob_client._training.wrappers import script_of
 from fedjob_client.errors import SettingsError
+from fedjob_client.script._watch.faults import MODEL_IGNORED
 from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import Params
-from fedjob_protocol._messages.script_warnings import UNCHANGED_REMEDY, script_warning
-from fedjob_protocol._messages.trial import TrialOptions
-from fedjob_protocol.aggregator_api import Notice
+from fedjob_protocol._messages.trial import UNCHANGED_REMEDY, TrialOptions
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 
@@ -34,44 +33,36 @@ def check_script(
 ) -> dict[str, Any]:
     """Return the verdicts for the trial's results, after round 1 has changed ``base`` by ``delta``.
 
-    Under ``constants`` are the tensors for which `differing_buffers` is worth a second client.
+    Under ``constants`` are the tensors for which `check_buffers` is worth a second client.
 
     Raises:
-        SettingsError: The script never changes the model, or has undeclared state.
+        SettingsError: The script never changes the model, ignores it, or has undeclared state.
     """
     index = job.config.index
     if options.must_train and _is_zero(delta):
         job.call(index, partial(_check_changes, base, training), step=(2, 0))
     first = _script(job)
     results: dict[str, Any] = check_script_restart(job, halfway(base, delta), training)
-    notices = {*first.noticed, *_script(job).noticed}
     needs_test = results["restart"] == "Same" and first.ready.kept_names and not first.observed.is_watched
     if needs_test and _ignores_model(job, base, delta, training):
-        notices.add(Notice.GLOBAL_MODEL_IGNORED)
-    warnings = [script_warning(notice, job.config.name, first.replaced or ()) for notice in sorted(notices)]
-    if "warning" in results:
-        warnings.append(results["warning"])
-    if warnings:
-        results["warning"] = "\n".join(warnings)
+        raise SettingsError(MODEL_IGNORED)
     constants = [name for name in first.ready.model.presets if name in delta and not delta[name].any()]
-    if constants and Notice.BUFFERS_DIFFER not in notices:
+    if constants:
         results["constants"] = constants
-        job.end_script()  # there may be no memory for it beside the script of `differing_buffers`
+        job.end_script()  # there may be no memory for it beside the script of `check_buffers`
         job.discard_trainer()
     return results
 
 
-def differing_buffers(config: ClientConfig, base: Params, training: TrainingConfig) -> list[str]:
-    """Train round 1 at a second client; return the warning if it has created other constants than ``base`` has."""
+def check_buffers(config: ClientConfig, base: Params, training: TrainingConfig) -> None:
+    """Train round 1 at a second client; raise `ScriptFaultError` if its constants are others than ``base`` has."""
     print(f"buffers: training {config.name}, to see whether it creates the same constants", flush=True)  # noqa: T201 - the output of the command
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         job = JobLoader(config, trial_settings(Path(folder))).load(config)
         try:
             job.call(config.index, lambda job: delta_in_round(job, base, training, 1), step=(1, 0))
-            replaced = _script(job).replaced
         finally:
             job.end_script()
-    return [script_warning(Notice.BUFFERS_DIFFER, config.name, replaced)] if replaced else []
 
 
 def _script(job: Loaded) -> ScriptTrainer:

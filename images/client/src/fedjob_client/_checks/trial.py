@@ -103,10 +103,10 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
             results["warning"] = warning
     warnings = [*results.get("warning", "").splitlines(), *shared_files]
     if results.get("constants") and options.neighbour:
-        from fedjob_client._checks.script_model import differing_buffers  # noqa: PLC0415 - imports NumPy
+        from fedjob_client._checks.script_model import check_buffers  # noqa: PLC0415 - imports NumPy
 
         with trial_folder(options.neighbour):
-            warnings += differing_buffers(options.neighbour, trial.base, training)
+            check_buffers(options.neighbour, trial.base, training)
     if warnings:
         results["warning"] = "\n".join(warnings)
     for line in warnings:

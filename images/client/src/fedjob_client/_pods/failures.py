@@ -25,6 +25,7 @@ _OF_TRAINERS: Final = frozenset(
         Reason.GPU_UNAVAILABLE,
         Reason.INVALID_SPEC,
         Reason.NON_FINITE_UPDATE,
+        Reason.SCRIPT_FAULT,
         Reason.STATE_NOT_STORABLE,
     }
 )

@@ -24,7 +24,6 @@ from fedjob_protocol._runtime.environment import SCRIPT_VARIABLE
 from fedjob_protocol._runtime.heap import LARGE_BYTES
 from fedjob_protocol._runtime.long_variables import as_variables, long_variable
 from fedjob_protocol._tables.csv_columns import CsvColumns
-from fedjob_protocol.aggregator_api import Notice
 
 START: Final = "start"
 """The client's first message: the process can no longer be orphaned, and may run the script."""
@@ -33,8 +32,8 @@ KeptStates: TypeAlias = dict[str, bytes]
 """The pickled states of one rank's ``keep``, under names such as ``keep[0] (Adam)``."""
 CARRIED: Final = "the model's modes and gradients"
 """The name of a further state, which a script has only at times."""
-Noticed: TypeAlias = dict[Notice, str]
-"""Signs that a script does not train or evaluate the job's model, each with a detail that stays at the client."""
+UNLISTED: Final = "unlisted"
+"""The beginning of the names of optimizers and schedules that ``keep`` lacks. They are stored once they change."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +45,10 @@ class Launch:
     folders: tuple[str, ...]
     """The job's folders of code, for the import path."""
     client_pid: int
+    has_origin: bool = False
+    """True if the job begins with the model of ``initFrom``."""
+    is_private: bool = False
+    """True with differential privacy, under which no refusal may depend on the data."""
     rank: int = 0
     ranks: int | None = None
     channel: int = -1
@@ -102,9 +105,6 @@ class Observed:
     columns: CsvColumns | None
     numberings: list[list[dict[str, int]]]
     """The numbers of the classes, for each data set of each loader that was used."""
-    noticed: Noticed
-    replaced: tuple[str, ...]
-    """The constant presets of which the initial model has other values."""
     is_watched: bool
     """True if a pass that ignores the global model would be noticed."""
     halves: dict[str, str] = field(default_factory=dict)

@@ -24,9 +24,9 @@ from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._scripts import shared_memory
 from fedjob_client._scripts.messages import (
     CARRIED,
+    UNLISTED,
     Initialize,
     Launch,
-    Noticed,
     Observed,
     Ready,
     SavePretrained,
@@ -109,7 +109,6 @@ class ScriptTrainer(Stateful):
         self._kept: dict[str, list[bytes]] = {}
         """For each object of ``keep``, its state at each rank."""
         self.num_test_examples: int | None = None
-        self.noticed: Noticed = {}
         self._start()
         if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
             self.processes.close()
@@ -172,7 +171,7 @@ class ScriptTrainer(Stateful):
 
     @override
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        names = [name for name in state if name != CARRIED]
+        names = [name for name in state if not name.startswith((CARRIED, UNLISTED))]
         if tuple(names) != self.ready.kept_names:
             raise TrainerError(f"it has {names}, but the script keeps {list(self.ready.kept_names)}")
         if any(len(states) != self._ranks for states in state.values()):
@@ -183,11 +182,6 @@ class ScriptTrainer(Stateful):
     def class_to_idx(self) -> dict[str, int] | None:
         """The numbering that the script has declared."""
         return self.ready.class_to_idx
-
-    @property
-    def replaced(self) -> tuple[str, ...] | None:
-        """The names for `TrainingReport.replaced`. They are short, since the report is a header."""
-        return tuple(name[-100:] for name in self.observed.replaced[:3]) or None
 
     @property
     def backend(self) -> str:
@@ -231,6 +225,8 @@ class ScriptTrainer(Stateful):
             clients=config.clients or config.index + 1,
             folders=tuple(filter(None, (config.trainer_path or "").split(os.pathsep))),
             client_pid=os.getpid(),
+            has_origin=config.has_origin,
+            is_private=differential(config.privacy, PrivacyUnit.CLIENT) is not None,
             ranks=config.torchrun_processes,
             shared_memory=shared_memory.create(),
         )
@@ -287,10 +283,6 @@ class ScriptTrainer(Stateful):
     def _note(self, observed: Observed) -> None:
         self.observed = observed
         reads_of(self._context.data).update(observed.data_reads)
-        for notice, detail in observed.noticed.items():
-            if notice not in self.noticed:
-                _log.warning("%s: %s", notice, detail)
-                self.noticed[notice] = detail
         for cause in observed.nondeterminism:
             nondeterminism.note(cause)
         if observed.privacy_source:

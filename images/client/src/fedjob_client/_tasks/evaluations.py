@@ -16,13 +16,11 @@ from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
-from fedjob_client._training.wrappers import personal_of, script_of
+from fedjob_client._training.wrappers import personal_of
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
-from fedjob_protocol._messages.report_privacy import disclosed
 from fedjob_protocol._numerics.scores import pooled_metrics
 from fedjob_protocol._numerics.sums import to_fixed
-from fedjob_protocol.aggregator_api import Notice, TrainingReport
 
 
 def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: EvaluateTask) -> EvaluationView:
@@ -47,17 +45,7 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: Ev
         message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=_sums(job, site),
         meaning=meaning,
-        notices=_notices(job),
     )
-
-
-def _notices(job: Loaded) -> tuple[str, ...] | None:
-    """Tell of a script that evaluates other weights. Under masks, only the report of its next training can."""
-    script = script_of(job.current_trainer)
-    if script is None or Notice.OTHER_WEIGHTS_EVALUATED not in script.noticed:
-        return None
-    report = TrainingReport(notices=(Notice.OTHER_WEIGHTS_EVALUATED,))
-    return disclosed(report, job.config.privacy).notices
 
 
 def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:

@@ -292,13 +292,8 @@ def _train_once(
         is_zero=bool(update.num_examples) and _is_zero(delta, base.params),
         lacks_tensors=getattr(trainer, "lacks_tensors", False),
     )
-    replaced = None
-    if script := script_of(trainer):
-        notices = (*(notices or ()), *script.noticed) or None
-        replaced = script.replaced
     report = TrainingReport(
         notices=notices,
-        replaced=replaced,
         unread=tuple(unread) if unread and update.num_examples else None,
         train_seconds=round(seconds, 6),
         metrics=metrics,

@@ -1,7 +1,7 @@
 """Keep what a pass leaves in a script's modules besides their weights, since ``keep`` cannot list it.
 
 These are gradients that no optimizer has used yet, the layers' modes, which parameters are frozen, and which of them
-each group of an optimizer has. A script with an empty ``keep`` has no state, so only its unused gradients are stored.
+each group of an optimizer has. Of a script that has nothing else to keep, only the unused gradients are stored.
 """
 
 import weakref
@@ -14,6 +14,8 @@ from torch.optim.optimizer import register_optimizer_step_post_hook
 
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._optimizers import optimizers_in, parameters_of
+from fedjob_client.script._schedules import Schedules, unlisted
+from fedjob_client.script._watch.census import Census
 from fedjob_client.torch._tensors import _set_modes
 
 
@@ -23,11 +25,15 @@ class Carried:
     Args:
         module: The model.
         keep: The script's ``keep``.
-        live_optimizers: All optimizers that exist before the loop.
+        census: All that exists before the loop.
     """
 
-    def __init__(self, module: Any, keep: Sequence[Any], live_optimizers: Sequence[Any]) -> None:
-        self._has_state = any(item is not None for item in keep)
+    def __init__(self, module: Any, keep: Sequence[Any], census: Census) -> None:
+        self._is_declared = any(item is not None for item in keep)
+        self.unlisted = unlisted(module, keep, census)
+        """The optimizers and schedules that are kept although ``keep`` lacks them."""
+        keep = [*keep, *self.unlisted]
+        self.schedules = Schedules(keep, census)
         self._modules = [module, *(item for item in keep if isinstance(item, torch.nn.Module))]
         self._kept_optimizers = [item for item in keep if isinstance(item, torch.optim.Optimizer)]
         self._optimizers = list({id(part): part for item in keep for part in optimizers_in(item)}.values())
@@ -36,7 +42,7 @@ class Carried:
             *(parameter for optimizer in self._optimizers for parameter in parameters_of(optimizer)),
         ]
         self._first_modes = {layer: layer.training for item in self._modules for layer in item.modules()}
-        self._optimized = {id(parameter) for optimizer in live_optimizers for parameter in parameters_of(optimizer)}
+        self._optimized = {id(parameter) for optimizer in census.optimizers for parameter in parameters_of(optimizer)}
         self._used: dict[int, Any] = {}
         """For each parameter that this pass has stepped, the mark of the gradient that the last step has used."""
         self.notes: dict[str, Any] = {}
@@ -50,7 +56,8 @@ class Carried:
         gradients = {place: _packed(item.grad) for place, item in enumerate(parameters) if item.grad is not None}
         if gradients:
             state["gradients"] = gradients
-        if not self._has_state:
+        has_moments = any(getattr(optimizer, "state", None) for optimizer in self._optimizers)
+        if not (self._is_declared or has_moments or self.schedules.schedules):
             return state
         places = {id(item): place for place, item in enumerate(parameters)}
         state["groups"] = [
@@ -60,18 +67,20 @@ class Carried:
         state["requires_grad"] = [item.requires_grad for item in parameters]
         state["modes"] = [layer.training for layer in self._first_modes]
         state["notes"] = self.notes
+        state["schedules"] = self.schedules.state_dict()
         return state
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
         """Set the state. It comes before that of the optimizers, whose groups have to fit."""
         parameters = self._parameters()
         modes = self._first_modes
+        self.schedules.load_state_dict(state.get("schedules", {}))
         if "modes" in state:
             modes = dict(zip(modes, state["modes"], strict=True))
             self.notes = state["notes"]
             for parameter, requires_grad in zip(parameters, state["requires_grad"], strict=True):
                 parameter.requires_grad_(requires_grad)
-            for optimizer, groups in zip(self._optimizers, state["groups"], strict=True):
+            for optimizer, groups in zip(self._optimizers, state["groups"], strict=False):  # 0.5 lacks unlisted ones
                 _regroup(optimizer, groups, parameters)
         for module in self._modules:
             _set_modes(module, modes)

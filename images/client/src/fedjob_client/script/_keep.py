@@ -5,25 +5,33 @@ still has the wanted state is left alone, so that an undisturbed job trains as t
 a line with the model's device, followed by a pickle; a restart on another device moves its tensors.
 """
 
+import math
 import random
+import re
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 import xxhash
 
 from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.pickling import dumps, loads
-from fedjob_client._scripts.messages import CARRIED, KeptStates
-from fedjob_client.errors import TrainerError, one_line
+from fedjob_client._scripts.messages import CARRIED, UNLISTED, KeptStates
+from fedjob_client.errors import ScriptFaultError, TrainerError, one_line
 from fedjob_client.randomness import _scrambled, privacy_source
 from fedjob_client.script._optimizers import load_in_place
-from fedjob_client.script._watch.samples import distance, is_weight, sample
+from fedjob_client.script._watch.samples import distance, is_weight, memory_of, sample
 from fedjob_client.trainer import Params
+
+CHANGED_SETTING: Final = (
+    "the script has another learning rate or schedule than its stored state, which would override it; undo the change, "
+    "or start a new job from this one's model with spec.model.initFrom"
+)
+_RATE: Final = re.compile(r"(^|_)(lr|rate)($|_)", re.IGNORECASE)
 
 
 class _Access(NamedTuple):
@@ -54,6 +62,12 @@ class KeptObjects:
                 name = f"keep[{position}] ({type(item).__name__})"
                 self._accesses[name] = _generator_access(item) or _access(name, item)
         self.names = tuple(self._accesses)
+        for position, item in enumerate(carried.unlisted if carried else ()):
+            name = f"{UNLISTED}[{position}] ({type(item).__name__})"
+            self._accesses[name] = _access(name, item)
+        self._rates = {name: _rates_in(access.read()) for name, access in self._accesses.items()}
+        """For each object, the learning rates that the script has given it, which tell a change of the script."""
+        self._first: KeptStates = {}
         self._digests: dict[str, bytes] = {}
         """Those of the last `capture`, until a step begins."""
         self._first = self.capture()
@@ -64,7 +78,12 @@ class KeptObjects:
         self._digests = {name: xxhash.xxh3_128_digest(data) for name, data in states.items()}
         if self._carried and (state := self._carried.state_dict()):
             states[CARRIED] = self._pickled(CARRIED, state)
-        return states
+        # A script whose optimizer stays as it was created has no state.
+        return {
+            name: data
+            for name, data in states.items()
+            if not name.startswith(UNLISTED) or data != self._first.get(name)
+        }
 
     def restore(self, states: KeptStates, weights: Iterable[Any] = ()) -> None:
         """Give the objects their states for a step; without any, those from before the first round.
@@ -72,25 +91,30 @@ class KeptObjects:
         Plain data that share memory with the model's ``weights`` come back as copies, which outlast its loading.
         """
         states = states or self._first
+        if unknown := states.keys() - {CARRIED, *self._accesses}:
+            raise ScriptFaultError(CHANGED_SETTING, f"it lacks {min(unknown)}")
         if self._carried:
             data = states.get(CARRIED)  # it is also absent from the states of release 0.4
             self._carried.load_state_dict(self._unpickled(data, self._carried.state_dict) if data else {})
         digests = self._digests
         self._digests = {}
-        of_model = {_memory(value) for value in weights if is_weight(value)}
+        of_model = {memory_of(value) for value in weights if is_weight(value)}
         for name, access in self._accesses.items():
-            shares_memory = any(is_weight(value) and _memory(value) in of_model for value in access.values())
+            stored = states.get(name) or self._first[name]
+            shares_memory = any(is_weight(value) and memory_of(value) in of_model for value in access.values())
             if not shares_memory and not privacy_source():  # generators of noise get a secret state in each step
                 digest = digests.get(name) or xxhash.xxh3_128_digest(self._current(name))
-                if digest == xxhash.xxh3_128_digest(states[name]):
+                if digest == xxhash.xxh3_128_digest(stored):
                     continue
             digests = {}  # this object may share its state with a later one
             access.release()
-            state = self._unpickled(states[name], access.read)
+            state = self._unpickled(stored, access.read, self._rates[name])
             if access.scramble and (state is None or privacy_source()):
                 access.scramble()
             else:
                 access.write(state)
+        if self._carried:
+            self._carried.schedules.apply_settings()
 
     def with_weights(self, params: Params) -> list[str]:
         """Return the plain data that have changed, and hold what may be a copy or an average of a model's arrays."""
@@ -131,15 +155,18 @@ class KeptObjects:
 
     def _pickled(self, name: str, state: Any) -> bytes:
         try:
-            return f"{self._device}\n".encode() + dumps({"state": state})
+            return f"{self._device}\n".encode() + dumps({"state": state, "rates": self._rates.get(name, {})})
         except TrainerError as error:
             cause = one_line(error.__cause__ or error)
             raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error
 
-    def _unpickled(self, data: bytes, read: Callable[[], Any]) -> Any:
+    def _unpickled(self, data: bytes, read: Callable[[], Any], rates: Mapping[str, float] | None = None) -> Any:
         source, _, pickled = data.partition(b"\n")
         move = Move(source.decode(), self._device)
         stored = loads(pickled, move)
+        for key, old in stored.pop("rates", {}).items():
+            if rates and rates.get(key, old) != old:
+                raise ScriptFaultError(CHANGED_SETTING, f"{key} began at {old}, and is {rates[key]} in the script")
         if move.is_needed:
             stored = move.placed(stored, like={"state": read()})
         return stored["state"]
@@ -179,6 +206,13 @@ def _generator_access(item: Any) -> _Access | None:
     return None
 
 
+def _rates_in(state: Any) -> dict[str, float]:
+    """Return the numbers with names such as ``lr``. The loop may have changed them in any way."""
+    items = state.items() if isinstance(state, Mapping) else ()
+    numbers = {key: value for key, value in items if isinstance(value, int | float) and math.isfinite(value)}
+    return {key: value for key, value in numbers.items() if isinstance(key, str) and _RATE.search(key)}
+
+
 def _has_state_dict(item: Any) -> bool:
     return all(callable(getattr(item, name, None)) for name in ("state_dict", "load_state_dict"))
 
@@ -207,15 +241,6 @@ def _nested(container: Any) -> Iterator[Any]:
             pending += item.values()
         elif isinstance(item, list | tuple | deque | set):
             pending += item
-
-
-def _memory(value: Any) -> int:
-    """Identify the memory of an array or a tensor, which its views have too."""
-    if hasattr(value, "untyped_storage"):
-        return int(value.untyped_storage().data_ptr())
-    while isinstance(getattr(value, "base", None), np.ndarray):
-        value = value.base
-    return id(value)
 
 
 def _refill(container: Any, content: Any) -> None:

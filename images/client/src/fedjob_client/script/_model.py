@@ -1,14 +1,15 @@
 """The interface between a session and the script's model, and its form for a dict of NumPy arrays."""
 
-from collections.abc import Callable, Container, Iterable, Iterator, MutableMapping
+from collections.abc import Callable, Container, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, Protocol, TypeAlias
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 import xxhash
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig
-from fedjob_client._scripts.messages import Change, ModelFacts, Noticed
+from fedjob_client._scripts.messages import Change, ModelFacts
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
@@ -18,12 +19,23 @@ Finish: TypeAlias = Callable[[], Change]
 """Checks a training that has had examples, and returns its effect."""
 
 
+class Sharing(NamedTuple):
+    """The arguments of ``script.rounds`` that say which tensors belong to the job."""
+
+    shared: str | None
+    also_shared: Sequence[str]
+    independent: Sequence[Any]
+
+    def names(self, tensor: str) -> bool:
+        """Return whether the script has declared that the job's values of a tensor count."""
+        return any(fnmatchcase(tensor, pattern) for pattern in self.also_shared)
+
+
 class ScriptModel(Protocol):
     """The first argument of ``script.rounds``. The methods raise `ClientError`."""
 
     carried: Any
     """An object with the ``state_dict`` of what the model holds besides its weights, or ``None``."""
-    noticed: Noticed
 
     @property
     def is_watched(self) -> bool:
@@ -66,8 +78,8 @@ class ArrayModel:
     carried = None
     is_watched = False
 
-    def __init__(self, arrays: MutableMapping[str, Any], lost_name: Callable[[], str | None]) -> None:
-        self.noticed: Noticed = {}
+    def __init__(self, arrays: MutableMapping[str, Any], sharing: Sharing, lost_name: Callable[[], str | None]) -> None:
+        self._sharing = sharing
         self._arrays = arrays
         self._lost_name = lost_name
         self._current()  # refuses other types
@@ -76,7 +88,9 @@ class ArrayModel:
         """Describe the model."""
         arrays = self._current()
         return ModelFacts(
-            presets=tuple(name for name, array in arrays.items() if array.squeeze().ndim <= 1),
+            presets=tuple(
+                name for name, array in arrays.items() if array.squeeze().ndim <= 1 and not self._sharing.names(name)
+            ),
             tensors=len(arrays),
             data_bytes=sum(array.nbytes for array in arrays.values()),
         )

@@ -4,7 +4,6 @@ Each tensor has a `Fate`: shared with the job, local to the client, or constant.
 tensor with several names is in the job's model once; its further names are *aliases*.
 """
 
-import logging
 import sys
 from collections.abc import Container, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -13,18 +12,19 @@ from typing import Any, Final
 import torch
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig
-from fedjob_client._scripts.messages import Change, Launch, ModelFacts, Noticed
+from fedjob_client._scripts.messages import Change, Launch, ModelFacts
 from fedjob_client._scripts.shared_memory import Room
-from fedjob_client.errors import ArchitectureError, TrainerError, _MisuseError
+from fedjob_client.errors import ArchitectureError, ScriptFaultError, TrainerError, _MisuseError
 from fedjob_client.script._carried import Carried
-from fedjob_client.script._model import Finish
+from fedjob_client.script._model import Finish, Sharing
+from fedjob_client.script._optimizers import parameters_of
 from fedjob_client.script._placement import fix_order_of_sums, gpu_problem
-from fedjob_client.script._watch.census import take_census
+from fedjob_client.script._watch.census import Census, take_census
+from fedjob_client.script._watch.copies import CopyWatch
 from fedjob_client.script._watch.evaluations import EvaluationWatch
 from fedjob_client.script._watch.passes import PassWatch
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
-from fedjob_client.torch._adapter import _may_be_mixed
 from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import choose_device
 from fedjob_client.torch._difference import TensorSnapshot
@@ -51,7 +51,6 @@ _WRAPPED: Final = {
     "DifferentiallyPrivateDistributedDataParallel": "module",
 }
 """The wrappers of PyTorch and Opacus, each with its attribute for the module. By name, since their imports are slow."""
-_SHARDED: Final = frozenset({"FullyShardedDataParallel", "DTensor", "DeepSpeedEngine"})
 _SCRIPT_WORDS: Final = {
     "in make_model": "before script.rounds",
     "make_model has": "the script has",
@@ -62,8 +61,6 @@ _SCRIPT_WORDS: Final = {
     "in fit": "in the loop",
 }
 """The places that remedies name in a `TorchTrainer`, and their counterparts in a script."""
-
-_log = logging.getLogger(__name__)
 
 
 @contextmanager
@@ -81,26 +78,25 @@ def _in_script_words() -> Iterator[None]:
 class ModuleModel:
     """A `ScriptModel` for a module. The arguments are those of ``script.rounds``."""
 
-    def __init__(
-        self, module: Any, keep: Sequence[Any], shared: str | None, also_shared: Sequence[str], launch: Launch
-    ) -> None:
+    def __init__(self, module: Any, keep: Sequence[Any], sharing: Sharing, launch: Launch) -> None:
         require(Feature.TRAINER)
         module = _unwrapped(module)
-        _check_whole(module)
+        census = take_census()
+        _check_whole(module, census)
         self._module = module
         self._launch = launch
-        self._shared = shared or ("trainable" if _has_adapter(module) else "all")
+        self._shared = sharing.shared or ("trainable" if _has_adapter(module) else "all")
         exclude = launch.context.model.exclude
         with _in_script_words():
-            self._entries = roles.assign(module, shared=self._shared, also_shared=also_shared, exclude=exclude)
+            self._entries = roles.assign(module, shared=self._shared, also_shared=sharing.also_shared, exclude=exclude)
         self._aliases = roles.aliases_of(module, self._entries)
-        _warn_of_new_tokens(module, self._tensors().values())
+        self._lacks_tokens = _lacks_new_tokens(module, self._tensors().values())
         self._constants = roles.constants_of(module, self._entries)
-        census = take_census()
-        self.carried = Carried(module, keep, census.optimizers)
-        self.noticed: Noticed = {}
-        self._passes = PassWatch(module, keep, census, self.noticed)
-        self._evaluations = EvaluationWatch(module, self._tensors(), census, self.noticed)
+        self.carried = Carried(module, keep, census)
+        self._passes = PassWatch(module, [*keep, *self.carried.unlisted], census)
+        self._evaluations = EvaluationWatch(module, self._tensors(), census)
+        self._copies = CopyWatch(self._tensors(), census, sharing.independent) if launch.has_origin else None
+        self._sharing = sharing
         if launch.context.device is Device.GPU and self.device() == "cpu":
             choose_device(Device.GPU)  # raises if the script has fallen back to the CPU for lack of one
         if (launch.ranks or 1) > 2:
@@ -162,6 +158,11 @@ class ModuleModel:
     @contextmanager
     def training(self, params: Params, config: WatchedConfig, room: Room) -> Iterator[Finish]:
         """Load the job's model, and let the script's optimizers add FedProx's term or Scaffold's correction."""
+        if self._lacks_tokens:  # not at the start, so that the script can still export a model
+            raise ScriptFaultError(
+                "the adapter would lack the embeddings of tokens that the script has added; train them with PEFT's "
+                "modules_to_save or trainable_token_indices, or name them in also_shared"
+            )
         tensors = self._load(params)
         start = TensorSnapshot(tensors, params, is_only_copied=True)
         shared_names = {entry.name for entry in self._entries if entry.fate is roles.Fate.SHARED}
@@ -171,6 +172,7 @@ class ModuleModel:
         def finish() -> Change:
             if needs_term and not term.was_added:
                 raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
+            copies.close()
             with _in_script_words():
                 self._check_tensors()
                 watch.close()
@@ -179,9 +181,17 @@ class ModuleModel:
                 step_sizes = term.corrected.sizes() if term.corrected else None
             return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
 
-        with reproducible(), each_step(config, self._module.parameters(), shared) as term, ExitStack() as watch:
+        with (
+            self.carried.schedules.following(config.round),
+            reproducible(),
+            each_step(config, self._module.parameters(), shared) as term,
+            ExitStack() as watch,
+            ExitStack() as copies,
+        ):
             watch.enter_context(self.carried.watching_steps())
             watch.enter_context(self._passes.watching(tensors, params, self.carried.notes))
+            if self._copies and config.round == 1:
+                copies.enter_context(self._copies.watching(tensors))
             # The hooks add these. A script that would add them too must not see them.
             object.__setattr__(config, "proximal_mu", 0.0)
             object.__setattr__(config, "correction", None)
@@ -225,7 +235,8 @@ class ModuleModel:
             value = tensors.get(entry.name)
             if entry.fate is not roles.Fate.SHARED or value is None or value.requires_grad or id(value) in measured:
                 continue
-            if entry.is_buffer or not is_of_layer(self._module, entry.key, value):
+            is_preset = entry.is_buffer or not is_of_layer(self._module, entry.key, value)
+            if is_preset and not self._sharing.names(entry.key):
                 yield entry.name
 
     def _check_tensors(self) -> None:
@@ -257,22 +268,35 @@ def _has_adapter(module: Any) -> bool:
     return "peft" in sys.modules and any(hasattr(layer, "peft_config") for layer in module.modules())
 
 
-def _check_whole(module: Any) -> None:
-    kinds = {type(item).__name__ for item in (*module.modules(), *module.parameters())}
-    if sharded := sorted(kinds & _SHARDED):
-        raise _MisuseError(f"script.rounds cannot load a model into {sharded[0]}; use DistributedDataParallel")
+def _check_whole(module: Any, census: Census) -> None:
+    """Refuse shards in a module, and objects outside it that hold its weights or its optimizer's state in shards."""
+    own = set(map(id, module.parameters()))
+    found = [type(item).__name__ for item in module.parameters() if type(item).__name__ in ("DTensor", "FlatParameter")]
+    found += ["DeepSpeed" for item in module.parameters() if hasattr(item, "ds_id")]  # also before its engine exists
+    for name, item in census.sharders:
+        parameters = item.parameters() if isinstance(item, torch.nn.Module) else parameters_of(item)
+        if not own.isdisjoint(map(id, parameters)):
+            found.append(name)
+    if found:
+        raise _MisuseError(
+            f"{found[-1]} divides the model or its optimizer among processes, so script.rounds cannot load the global "
+            "model; use DistributedDataParallel with a plain optimizer"
+        )
 
 
-def _warn_of_new_tokens(module: Any, trained: Iterable[Any]) -> None:
-    """Warn of an adapter whose pretrained base has got another vocabulary, unless the job has its embeddings."""
+def _lacks_new_tokens(module: Any, trained: Iterable[Any]) -> bool:
+    """Return whether an adapter's pretrained base has got a larger vocabulary, and the job lacks its embeddings."""
     base = module.get_base_model() if roles.is_adapter(module) else None
-    if base is None or not hasattr(base, "name_or_path") or not getattr(base.config, "vocab_size", None):
-        return
-    tokens = [layer for layer in base.modules() if getattr(layer, "num_embeddings", None) == base.config.vocab_size]
+    if base is None or not getattr(base, "name_or_path", None):
+        return False
+    size = getattr(base.config.get_text_config(), "vocab_size", None)
+    tokens = [layer for layer in base.modules() if size and getattr(layer, "num_embeddings", None) == size]
     embeddings = [item for layer in tokens for item in layer.parameters()]
     trains_tokens = getattr(module.active_peft_config, "trainable_token_indices", None)
-    if embeddings and not trains_tokens and set(trained).isdisjoint(embeddings) and _may_be_mixed(base, {}):
-        _log.warning(
-            "the adapter lacks the embeddings of tokens that the script has added; train them with PEFT's "
-            "modules_to_save or trainable_token_indices, or name them in also_shared"
-        )
+    if not embeddings or trains_tokens or not set(trained).isdisjoint(embeddings):
+        return False
+    try:
+        saved = type(base.config).from_pretrained(base.name_or_path, local_files_only=True)
+    except OSError:  # the script has removed the folder, or has loaded another revision
+        return False
+    return bool(saved.get_text_config().vocab_size < size)

@@ -8,6 +8,7 @@ import os
 import runpy
 import signal
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import NoReturn
 
@@ -17,6 +18,7 @@ from fedjob_client._scripts import shared_memory
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
+from fedjob_client.script._frameworks.reference import noting_references
 from fedjob_client.script._link import link
 
 
@@ -45,7 +47,8 @@ def _run_script() -> NoReturn:
     # All clients get the same seed, so that they create the same frozen weights and the same split of common data.
     seed_training(launch().context.seed)
     prepare_libraries(launch().context.seed)
-    with _after_import(("torch",), _prepare_torch), secret_noise(lambda _: make_secret()):
+    references = noting_references() if launch().has_origin else nullcontext()
+    with _after_import(("torch",), _prepare_torch), secret_noise(lambda _: make_secret()), references:
         if "torch" in sys.modules:
             _prepare_torch()
         if (listening := launch().store_socket) is not None:

@@ -8,7 +8,7 @@ from fedjob_client.script._context import context
 from fedjob_client.script._round import Round
 
 
-def rounds(
+def rounds(  # noqa: PLR0913 - named options
     model: Any,
     *,
     keep: Sequence[Any] = (),
@@ -18,6 +18,7 @@ def rounds(
     class_to_idx: Mapping[str, int] | None = None,
     shared: Literal["all", "trainable"] | None = None,
     also_shared: Sequence[str] = (),
+    independent: Sequence[Any] = (),
 ) -> Iterator[Round]:
     """Return the rounds in which this client trains, in place of ``range(epochs)``.
 
@@ -33,7 +34,10 @@ def rounds(
         start: The loop's variable in round 1. Pass 1 in place of ``range(1, epochs + 1)``.
         class_to_idx: The numbers of the client's classes or words. The job fails if two clients contradict each other.
         shared: As for `TorchTrainer`. Default: ``"trainable"`` for a module with PEFT's adapters, otherwise ``"all"``.
-        also_shared: Patterns of further tensors to share, as for `TorchTrainer`.
+        also_shared: Patterns of further tensors to share, as for `TorchTrainer`, and of constants for which the job's
+            values count, whichever this client has created.
+        independent: Modules or tensors that equal ``model`` before the loop, and are meant to keep these values in a
+            job with ``initFrom``, such as a teacher that is the pretrained base.
     """
     if not isinstance(keep, list | tuple):
         raise TypeError(f"keep is a {type(keep).__name__}; pass a list, as in keep=[optimizer]")
@@ -41,9 +45,10 @@ def rounds(
         raise TypeError(f"evaluate is a {type(evaluate).__name__}; pass the function itself, without calling it")
     if not context().is_federated:
         return (Round(index, start=start) for index in range(alone))
+    from fedjob_client.script._model import Sharing  # noqa: PLC0415
     from fedjob_client.script._session import Declared, job_rounds  # noqa: PLC0415 - slow, and only for jobs
     from fedjob_client.script._variables import watch_names, with_variables  # noqa: PLC0415
 
     frame = sys._getframe(1)  # noqa: SLF001 - documented
     declared = Declared(evaluate, start, class_to_idx, watch_names(model, frame))
-    return job_rounds(model, with_variables(keep, frame), declared, shared, also_shared)
+    return job_rounds(model, with_variables(keep, frame), declared, Sharing(shared, also_shared, independent))

@@ -23,19 +23,19 @@ from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready,
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._scripts.step_pipe import PipedMeter
-from fedjob_client.errors import _MisuseError
+from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
-from fedjob_client.script._model import ArrayModel, ScriptModel
+from fedjob_client.script._model import ArrayModel, ScriptModel, Sharing
 from fedjob_client.script._pretrained import save_pretrained
 from fedjob_client.script._round import Figures, Round, checked_figures
+from fedjob_client.script._watch import faults
 from fedjob_client.trainer import Array, Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.halves import steps_of, widened
 from fedjob_protocol._numerics.seeds import evaluation_seed
-from fedjob_protocol.aggregator_api import Notice
 
 
 class Declared(NamedTuple):
@@ -48,15 +48,13 @@ class Declared(NamedTuple):
     """Returns the variable that had the model, if the script has bound it to something else."""
 
 
-def job_rounds(
-    model: Any, keep: Sequence[Any], declared: Declared, shared: str | None, also_shared: Sequence[str]
-) -> Iterator[Round]:
+def job_rounds(model: Any, keep: Sequence[Any], declared: Declared, sharing: Sharing) -> Iterator[Round]:
     """Yield the rounds of a job. The arguments are those of ``script.rounds``."""
     if os.getppid() != launch().client_pid:
         raise _MisuseError("script.rounds runs in a process that the script has started; set torchrunProcesses instead")
     try:
         _claim_loop()
-        shared_model = _model_of(model, keep, declared, shared, also_shared)
+        shared_model = _model_of(model, keep, declared, sharing)
         kept = KeptObjects(keep, shared_model.device(), shared_model.carried)
         yield from _Session(shared_model, kept, declared).rounds(partial(save_pretrained, model))
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
@@ -72,22 +70,20 @@ def _claim_loop() -> None:
     link().has_loop = True
 
 
-def _model_of(
-    model: Any, keep: Sequence[Any], declared: Declared, shared: str | None, also_shared: Sequence[str]
-) -> ScriptModel:
+def _model_of(model: Any, keep: Sequence[Any], declared: Declared, sharing: Sharing) -> ScriptModel:
     torch = sys.modules.get("torch")
     if torch and isinstance(model, torch.nn.Module):
         from fedjob_client.script._module import ModuleModel  # noqa: PLC0415 - needs PyTorch
 
-        return ModuleModel(model, keep, shared, also_shared, launch())
+        return ModuleModel(model, keep, sharing, launch())
     if not isinstance(model, MutableMapping):
         raise _MisuseError(
             f"script.rounds got a {type(model).__name__} as the model; pass a torch.nn.Module, several in a "
             "torch.nn.ModuleDict, or a dict of NumPy arrays"
         )
-    if shared not in (None, "all") or also_shared:
-        raise _MisuseError("script.rounds shares all arrays of a dict; remove shared and also_shared")
-    return ArrayModel(model, declared.lost_name)
+    if sharing.shared not in (None, "all"):
+        raise _MisuseError("script.rounds shares all arrays of a dict; remove shared")
+    return ArrayModel(model, sharing, declared.lost_name)
 
 
 def _seed(seed: int) -> None:
@@ -99,6 +95,10 @@ def _seed(seed: int) -> None:
 def _is_close(own: Array, given: Array) -> bool:
     """Allow for the last bits, in which computed values differ between processors."""
     return bool(np.allclose(own, given, rtol=1e-4, atol=1e-6 * float(np.abs(own).max(initial=0))))
+
+
+def _is_placeholder(own: Array) -> bool:
+    return not own.any() or bool((own == 1).all())
 
 
 class _Session:
@@ -116,7 +116,7 @@ class _Session:
         needed = None if self._facts.keeps_initial else frozenset(self._facts.presets)
         self._first = {} if self._rank else {name: array.copy() for name, array in model.arrays(needed)}
         """The model before the first round; of a large one, only the presets."""
-        self._replaced: tuple[str, ...] = ()
+        self._has_trained = False
         self._may_probe = launch().ranks is None  # ranks would have to agree on each further evaluation
 
     def rounds(self, save: Callable[[str], None]) -> Iterator[Round]:
@@ -147,13 +147,19 @@ class _Session:
             self._client.column_order.adopt(request.columns)
         # Before the model is loaded, since a kept module may share tensors with it.
         self._kept.restore(request.kept, self._model.weights())
+        is_first = not request.kept and not self._has_trained
         request.kept.clear()  # frees their memory
         if request.training is None:
             result = self._evaluation(request)
         else:
             meter = PipedMeter(descriptor=launch().step_pipe)
             config = TrainConfig.model_construct(**request.training, on_epoch=meter.on_epoch)
+            yield from self._rehearsal(request, config)
             result = yield from self._training(request, config)
+            self._has_trained = True
+            # Without any state, a late start looks like a restart, after which a trained array may just be resting.
+            if is_first and not self._rank and (request.round == 1 or result.kept or self._facts.description):
+                self._check_presets(request, result.change.delta)
         link().send(result)
 
     def _initial(self, request: Initialize) -> Params:
@@ -163,7 +169,18 @@ class _Session:
         arrays = self._first.items() if self._facts.keeps_initial else self._model.arrays()
         return {name: room.copy(array) for name, array in arrays}
 
+    def _rehearsal(self, request: StepRequest, config: TrainConfig) -> Iterator[Round]:
+        """At a client that joins late, run a pass only to see how it steps the schedules."""
+        schedules = self._model.carried and self._model.carried.schedules
+        if schedules and schedules.needs_rehearsal(request.round):
+            yield from self._training(request, config)
+            paces = schedules.paces
+            self._kept.restore({}, self._model.weights())
+            schedules.paces = paces
+
     def _training(self, request: StepRequest, given: TrainConfig) -> Generator[Round, None, StepResult]:
+        if launch().is_private and self._facts.description and self._facts.presets:
+            raise ScriptFaultError(faults.CONSTANTS_UNDECLARED, f"they are {shortened(self._facts.presets, 10)}")
         config = WatchedConfig.of(given, set())
         epoch = Round(request.round - 1, config, self._start)
         with (
@@ -181,8 +198,6 @@ class _Session:
                 )
             num_examples, metrics = figures or (0, {})
             change = finish() if figures is None or num_examples else Change()
-        if request.round == 1 and not self._rank:
-            self._note_replaced(request.params, change.delta)
         return StepResult(
             num_examples=num_examples,
             metrics=metrics,
@@ -192,14 +207,18 @@ class _Session:
             training_reads=frozenset(reads_of(config)),
         )
 
-    def _note_replaced(self, params: Params, delta: Params) -> None:
-        """Notice constants that this client has created with other values than the initial model's."""
-        presets = [name for name in self._facts.presets if name in delta]
-        constants = [name for name in presets if not steps_of(delta[name], params[name]).any()]
-        self._replaced = tuple(name for name in constants if not _is_close(self._first[name], widened(params[name])))
-        if self._replaced:
-            names = shortened(self._replaced, 10)
-            self._model.noticed[Notice.BUFFERS_DIFFER] = f"the initial model has replaced this client's {names}"
+    def _check_presets(self, request: StepRequest, delta: Params) -> None:
+        """Refuse constants that this client has created with other values than the job's model has."""
+        params = request.params
+        moved = {name for name in self._facts.presets if name in delta and steps_of(delta[name], params[name]).any()}
+        constants = [name for name in self._facts.presets if name in delta and name not in moved]
+        if request.round > 1 or launch().has_origin:  # an earlier training may have filled a placeholder
+            constants = [name for name in constants if not _is_placeholder(self._first[name])]
+        replaced = [name for name in constants if not _is_close(self._first[name], widened(params[name]))]
+        # The arrays of a dict look like constants in a pass that trains nothing, as at the start of a warm-up.
+        is_telling = self._facts.description or any(steps_of(delta[name], params[name]).any() for name in delta)
+        if replaced and is_telling and not launch().is_private:
+            raise ScriptFaultError(faults.CONSTANTS_DIFFER, f"they are {shortened(replaced, 10)}")
 
     def _evaluation(self, request: StepRequest) -> StepResult:
         with watching_loaders("__iter__") as datasets:
@@ -210,7 +229,7 @@ class _Session:
         return StepResult(num_examples=figures.num_examples, metrics=figures.metrics, observed=self._observed(datasets))
 
     def _probe(self, request: StepRequest, names: Sequence[str], figures: Figures) -> None:
-        """Notice metrics that depend on kept arrays. Unlike a module, these can only be tested by changing them."""
+        """Refuse metrics that depend on kept arrays. Unlike a module, these can only be tested by changing them."""
         other = {}
         with self._kept.as_at_first(names), suppress(Exception):  # an evaluation that fails without them needs them
             other = self._measure(request).metrics
@@ -219,8 +238,7 @@ class _Session:
             return
         again = self._measure(request).metrics  # a duration differs anyway
         if any(again.get(name) == figures.metrics[name] for name in differing):
-            detail = f"the evaluation depends on the arrays in {shortened(names, 3)}"
-            self._model.noticed.setdefault(Notice.OTHER_WEIGHTS_EVALUATED, detail)
+            raise ScriptFaultError(faults.OTHER_WEIGHTS, f"it depends on the arrays in {shortened(names, 3)}")
 
     def _measure(self, request: StepRequest) -> Figures:
         assert self._evaluate is not None  # the client has checked it
@@ -248,8 +266,6 @@ class _Session:
             data_reads=frozenset(reads_of(self._client.data)),
             columns=order.found if order else None,
             numberings=[[numbering for _, numbering in classes_in(dataset)] for dataset in datasets],
-            noticed=dict(self._model.noticed),
-            replaced=self._replaced,
             is_watched=self._model.is_watched,
             halves=self._model.halves(),
         )

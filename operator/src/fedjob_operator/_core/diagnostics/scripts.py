@@ -1,45 +1,15 @@
-"""Warn of scripts that do not train or evaluate the job's model, and find a model that they have never changed."""
+"""Find a model that a job's scripts have never changed."""
 
-from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.resolve import scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
-from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.diagnostics.model_signatures import EVALUATOR, evaluations_of
-from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED
-from fedjob_operator._core.state.clients import client_title
-from fedjob_operator._core.state.context import Context
-from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._messages.script_warnings import SCRIPT_WARNINGS, UNCHANGED_REMEDY, script_warning
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_protocol._messages.trial import UNCHANGED_REMEDY
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
-from fedjob_protocol.wire import MAX_MESSAGE
 
 UNTRAINED: Final = f"every update was all zeros, so the model is unchanged; {UNCHANGED_REMEDY}"
-
-
-def script_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:
-    """Yield the reason and the message of each warning that came with an update."""
-    for notice in SCRIPT_WARNINGS:
-        updates = [update for update in record.contributors if notice in (update.notices or ())]
-        if updates:
-            tensors = sorted({name for update in updates for name in update.replaced or ()})[:MAX_NAMED]
-            yield notice.value, script_warning(notice, _names(job, [update.client for update in updates]), tensors)
-
-
-def with_evaluation_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
-    """Add the warning that came with an evaluation. The evaluator sends no update, and the last round has no next."""
-    notice = Notice.OTHER_WEIGHTS_EVALUATED
-    known = status.warnings or ()
-    answers = evaluations_of(context, record)
-    clients = [client for client, answer in answers if notice in (getattr(answer.value, "notices", None) or ())]
-    if not clients or any(warning.reason == notice for warning in known):
-        return status
-    message = script_warning(notice, _names(context.job, clients))[:MAX_MESSAGE]
-    warning = JobWarning(reason=notice.value, round=record.round, message=message)
-    return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
 
 
 def must_train(spec: FederatedJobSpec) -> bool:
@@ -66,8 +36,3 @@ def is_untrained(spec: FederatedJobSpec, before: FederatedJobStatus, record: Rou
 def ends_untrained(status: FederatedJobStatus) -> bool:
     """Return whether the last committed round `is_untrained`."""
     return bool(status.recent_rounds and status.recent_rounds[-1].is_untrained)
-
-
-def _names(job: FederatedJob, clients: list[int]) -> str:
-    titles = ["the evaluator" if client == EVALUATOR else client_title(job, client) for client in clients]
-    return shortened(titles, MAX_NAMED)

@@ -15,7 +15,6 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.on_demand_warnings import on_demand_warnings
 from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
-from fedjob_operator._core.diagnostics.scripts import script_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.sites import site_warnings
@@ -66,7 +65,6 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     """Yield the reason and the message of each warning, in the order of the status."""
     yield from _weight_warnings(job, record)
     yield from _transfer_warnings(job, record)
-    yield from script_warnings(job, record)
     yield from round_warnings(job, record)
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from _silence_warnings(job, record)

@@ -1,14 +1,8 @@
 """Tell whether a job could drop a round that its clients have trained already, without a trace."""
 
-from typing import Final
-
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
-from fedjob_protocol.aggregator_api import Notice
-
-_CANNOT_REPEAT: Final = frozenset({Notice.SCHEDULE_NOT_KEPT})
-"""Warnings that a client cannot undo a training."""
 
 
 def trace_of_dropped_round(job: FederatedJob) -> str | None:
@@ -20,5 +14,4 @@ def trace_of_dropped_round(job: FederatedJob) -> str | None:
         return "secure aggregation or differential privacy"
     if spec.model.exclude or spec.training.local_baseline:  # they would be a round ahead
         return "models that stay at the clients"
-    reasons = (warning.reason for warning in job.status.warnings or () if warning.reason in _CANNOT_REPEAT)
-    return next((f"the warning {reason}" for reason in reasons), None)
+    return None

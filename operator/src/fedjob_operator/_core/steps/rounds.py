@@ -29,7 +29,6 @@ from fedjob_operator._core.diagnostics.model_signatures import (
     reported_disagreement,
     with_class_warning,
 )
-from fedjob_operator._core.diagnostics.scripts import with_evaluation_warning
 from fedjob_operator._core.diagnostics.sizing import announced_size, full_volume_advice
 from fedjob_operator._core.diagnostics.transfers import given_up
 from fedjob_operator._core.scheduling.leadership import await_standbys
@@ -304,7 +303,6 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
     status = adopted(context, record)
     status = with_overdue(context, status, current, record.failed)  # notes the clients that have missed the deadline
     status = with_class_warning(context, status, record)
-    status = with_evaluation_warning(context, status, record)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
     return Step(status=concluded(context, status, record))

@@ -4,9 +4,6 @@ import pytest
 
 from fedjob_operator._api.status import FederatedJobStatus, RecentRound
 from fedjob_operator._core.diagnostics.scripts import is_untrained
-from fedjob_protocol._messages.report_privacy import disclosed
-from fedjob_protocol._privacy.settings import Privacy
-from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.builders import a_job, contribution, record
 
 SCRIPT = a_job().clients(2, trainer="train.py")
@@ -47,15 +44,3 @@ def test_a_model_is_untrained_until_one_update_moves_it(committed, was_untrained
 )
 def test_other_jobs_may_leave_their_model_alone(job):
     assert not is_untrained(job.build().spec, after(was_untrained=None), with_zeros(1, 0, 1))
-
-
-@pytest.mark.parametrize(
-    ("privacy", "notices"),
-    [
-        ({"secureAggregation": {}}, ("BuffersDiffer",)),
-        ({"differential": {"unit": "Client", "noiseMultiplier": 1, "clipNorm": 1, "maxEpsilon": 8}}, None),
-    ],
-)
-def test_a_private_job_learns_no_name_of_a_buffer(privacy, notices):
-    report = TrainingReport(notices=("BuffersDiffer",), replaced=("pos_weight",))
-    assert disclosed(report, Privacy.model_validate(privacy)) == TrainingReport(notices=notices)

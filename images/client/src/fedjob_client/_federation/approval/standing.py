@@ -158,7 +158,7 @@ class StandingStore:
 def terms_of(analysis: JobScope, uid: str) -> JobScope:
     """Return an analysis without its job's identity and initial model. All other fields stay, also future ones."""
     config = analysis.config
-    changes: dict[str, object] = {"job_name": _ANY_JOB}
+    changes: dict[str, object] = {"job_name": _ANY_JOB, "has_origin": False}
     if config.job_uid == uid:  # otherwise it continues another job, and gets that one's state
         changes["job_uid"] = f"<{_ANY_JOB}>"  # no id has brackets
     if config.baseline:

@@ -18,6 +18,7 @@ def federate(
     class_to_idx: Mapping[str, int] | None = None,
     shared: Literal["all", "trainable"] | None = None,
     also_shared: Sequence[str] = (),
+    independent: Sequence[Any] = (),
 ) -> None:
     """Make the next ``trainer.train()`` or ``trainer.fit(...)`` train the rounds of the job. Alone, do nothing.
 
@@ -31,6 +32,7 @@ def federate(
         class_to_idx: As for `rounds`. Default: the ``label2id`` of the model's ``config``.
         shared: As for `rounds`.
         also_shared: As for `rounds`.
+        independent: As for `rounds`.
 
     Raises:
         TypeError: The trainer is of another library.
@@ -46,6 +48,7 @@ def federate(
 
     def start(model: Any, state: list[Any], evaluate: Any, loaders: Sequence[Any]) -> Iterator[Round]:
         from fedjob_client.script._frameworks.labels import labels_of  # noqa: PLC0415 - only for jobs
+        from fedjob_client.script._frameworks.reference import named_reference  # noqa: PLC0415
 
         return rounds(
             model,
@@ -54,6 +57,7 @@ def federate(
             class_to_idx=labels_of(model, loaders) if class_to_idx is None else class_to_idx,
             shared=shared,
             also_shared=also_shared,
+            independent=[*independent, named_reference(trainer)],
         )
 
     if _is_trainer_of("transformers.trainer", trainer):

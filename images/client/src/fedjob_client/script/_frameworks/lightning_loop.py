@@ -6,6 +6,8 @@ Lightning has no public way to set its counters or to validate within ``fit``, s
 
 import math
 import re
+from collections.abc import Callable
+from functools import partial
 from operator import attrgetter
 from pathlib import PurePosixPath
 from types import ModuleType
@@ -17,7 +19,7 @@ from torch.optim import lr_scheduler
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._frameworks import refusals
 from fedjob_client.script._frameworks.loaders import count_examples
-from fedjob_client.script._frameworks.pacer import Pacer, StartRounds, TrainingData
+from fedjob_client.script._frameworks.pacer import Pacer, Position, StartRounds, TrainingData
 from fedjob_client.script._frameworks.schedule import Horizon
 
 COUNTERS: Final = (
@@ -27,7 +29,14 @@ COUNTERS: Final = (
     "epoch_loop.automatic_optimization.optim_progress",
     "epoch_loop.manual_optimization.optim_step_progress",
 )
-INTERNALS: Final = (*COUNTERS, "_combined_loader", "_data_fetcher", "epoch_loop.val_loop._combined_loader")
+INTERNALS: Final = (
+    *COUNTERS,
+    "_combined_loader",
+    "_data_fetcher",
+    "epoch_loop.val_loop._combined_loader",
+    "epoch_loop.on_run_start",
+    "on_advance_end",
+)
 ENDLESS_SCHEDULES: Final = (
     lr_scheduler.ConstantLR,
     lr_scheduler.CosineAnnealingWarmRestarts,
@@ -79,11 +88,19 @@ def _count_examples(loaders: list[Any], limits: list[float], processes: int, pur
     return total
 
 
+def _stepped_schedules(trainer: Any) -> list[Any]:
+    """Return the configurations of the schedules that Lightning steps by its counters."""
+    configs = trainer.lr_scheduler_configs if trainer.lightning_module.automatic_optimization else []
+    return [config for config in configs if not config.reduce_on_plateau]
+
+
 class _LightningProgress:
     """The trainer's counters and metrics, and the state that its scaler, callbacks and data module declare."""
 
-    def __init__(self, trainer: Any) -> None:
+    def __init__(self, trainer: Any, position: Position) -> None:
         self._trainer = trainer
+        self._position = position
+        self.driven_schedules = [config.scheduler for config in _stepped_schedules(trainer)]
         self._parts = [*attrgetter(*COUNTERS)(trainer.fit_loop), trainer.precision_plugin, *trainer.callbacks]
         if trainer.datamodule is not None:
             self._parts.append(trainer.datamodule)
@@ -92,6 +109,7 @@ class _LightningProgress:
         return {
             "parts": [part.state_dict() for part in self._parts],
             "epoch_loop": self._trainer.fit_loop.epoch_loop.on_save_checkpoint(),
+            "position": dict(vars(self._position)),
             "metrics": dict(self._trainer.callback_metrics),
         }
 
@@ -100,6 +118,8 @@ class _LightningProgress:
             if own:
                 part.load_state_dict(own)
         self._trainer.fit_loop.epoch_loop.on_load_checkpoint(state["epoch_loop"])
+        of_release_0_5 = Position(epoch=self._trainer.current_epoch, round=None)
+        vars(self._position).update(state.get("position") or vars(of_release_0_5))
         # ReduceLROnPlateau steps by these, and an evaluation of the global model overwrites them.
         metrics = self._trainer.callback_metrics
         metrics.clear()
@@ -110,7 +130,7 @@ class _LightningRounds:
     """The hooks of the callback that waits for the job between epochs."""
 
     _pacer: Pacer
-    _validation_period: int
+    _data: TrainingData
 
     def __init__(self, library: ModuleType, trainer: Any, start: StartRounds) -> None:
         self._library = library
@@ -118,6 +138,10 @@ class _LightningRounds:
         self._start = start
         self._validation = trainer.fit_loop.epoch_loop.val_loop
         self._has_begun = False
+        self.position = Position()
+        loop = trainer.fit_loop
+        loop.epoch_loop.on_run_start = partial(self._begin_batches, loop.epoch_loop.on_run_start)
+        loop.on_advance_end = partial(self._end_batches, loop.on_advance_end)
 
     def setup(self, trainer: Any, _module: Any, stage: str) -> None:
         if stage != "fit":
@@ -134,26 +158,22 @@ class _LightningRounds:
         if trainer.should_stop:
             raise refusals.stopped()
         if self._has_begun:
-            trainer.val_check_batch = self._validation_period
             self._pacer.end_epoch()
         else:
             self._pacer = self._join()
-            self._validation_period = trainer.val_check_batch
             self._has_begun = True
-        self._pacer.begin_epoch(trainer.current_epoch)
+        self._pacer.begin_epoch()
         if trainer.current_epoch == 0:
             # For this epoch alone, Lightning uses an iterator from before the round's seeds.
             iter(trainer.fit_loop._data_fetcher)  # noqa: SLF001
 
     def on_train_batch_start(self, trainer: Any, _module: Any, _batch: Any, index: int) -> None:
-        takes_step = (index + 1) % trainer.accumulate_grad_batches == 0 or trainer.is_last_batch
-        if not takes_step:
+        is_last = trainer.is_last_batch or index + 1 == trainer.num_training_batches
+        if (index + 1) % trainer.accumulate_grad_batches and not is_last:
             return
         self._pacer.begin_step()
-        if self._pacer.steps_left == 0:
-            trainer.fit_loop.epoch_loop.batch_progress.is_last_batch = True
-            if trainer.val_check_batch == trainer.num_training_batches:
-                trainer.val_check_batch = 1  # the validation at the end of the epoch is due with this batch
+        if self._pacer.is_cut:
+            trainer.fit_loop._data_fetcher.done = True  # noqa: SLF001 - unlike a last batch, it steps no schedule
 
     def on_train_batch_end(self, trainer: Any, _module: Any, outputs: Any, *_: Any) -> None:
         loss = outputs.get("loss") if outputs else None
@@ -162,45 +182,64 @@ class _LightningRounds:
             self._pacer.add_loss(loss.detach().float().mean() * trainer.accumulate_grad_batches)
             self._pacer.sample_loss()
 
+    def _begin_batches(self, begin: Callable[[Any], None], fetcher: Any) -> None:
+        """Count the batches of a continued epoch from where the last round has ended."""
+        self._trainer.fit_loop.epoch_loop.batch_progress.current.increment_by(
+            self.position.step * self._data.accumulation
+        )
+        begin(fetcher)
+
+    def _end_batches(self, end_epoch: Callable[[], None]) -> None:
+        """End an epoch only with its data. The means of its logs are not kept, so they begin anew with a round."""
+        if self._pacer.is_cut:
+            self._trainer._logger_connector.reset_results()  # noqa: SLF001
+        else:
+            end_epoch()
+
+    def catch_up(self, steps: int, epochs: int, /) -> None:
+        trainer = self._trainer
+        loop = trainer.fit_loop
+        loop.epoch_progress.increment_by(epochs)
+        loop.epoch_loop.automatic_optimization.optim_progress.optimizer.step.total.increment_by(steps)
+        loop.epoch_loop.manual_optimization.optim_step_progress.total.increment_by(steps * len(trainer.optimizers))
+        for config in _stepped_schedules(trainer):
+            count, reached = (
+                (steps, trainer.global_step) if config.interval == "step" else (epochs, trainer.current_epoch)
+            )
+            for _ in range(reached // config.frequency - (reached - count) // config.frequency):
+                trainer.lightning_module.lr_scheduler_step(config.scheduler, None)
+
     def _join(self) -> Pacer:
         trainer = self._trainer
         loaders = _loaders(trainer.fit_loop)
         limits = [trainer.num_training_batches] * len(loaders)
         examples = _count_examples(loaders, limits, trainer.world_size, "training")
-        steps = math.ceil(trainer.num_training_batches / trainer.accumulate_grad_batches)
+        accumulation = trainer.accumulate_grad_batches
+        steps = math.ceil(trainer.num_training_batches / accumulation)
+        self._data = TrainingData(loaders=loaders, examples=examples, steps=steps, accumulation=accumulation)
         schedules = [config.scheduler for config in trainer.lr_scheduler_configs]
-        kept = [*trainer.optimizers, *schedules, _LightningProgress(trainer)]
+        kept = [*trainer.optimizers, *schedules, _LightningProgress(trainer, self.position)]
         evaluate = None
         if trainer.enable_validation:
             # Otherwise the first validation of this process would create the loaders, with a round's random numbers.
             self._validation.setup_data()
             evaluate = self._evaluate
-        return Pacer(
-            self._start(trainer.lightning_module, kept, evaluate, loaders),
-            TrainingData(loaders=loaders, examples=examples, steps=steps),
-            trainer.optimizers,
-            self._horizons,
-        )
+        rounds = self._start(trainer.lightning_module, kept, evaluate, loaders)
+        return Pacer(rounds, self._data, trainer.optimizers, self)
 
-    def _horizons(self) -> list[Horizon]:
+    def horizons(self) -> list[Horizon]:
         trainer = self._trainer
         configs = trainer.lr_scheduler_configs
         intervals = {config.interval for config in configs if not isinstance(config.scheduler, ENDLESS_SCHEDULES)}
         horizons = []
         if trainer.max_steps >= 0:
-            horizons.append(
-                Horizon(unit="steps", length=trainer.max_steps, used=trainer.global_step, setting="max_steps")
-            )
+            horizons.append(Horizon(length=trainer.max_steps, used=trainer.global_step, setting="max_steps"))
         if trainer.max_epochs < 0 or not intervals:
             return horizons
+        used = trainer.current_epoch * self._data.steps + self.position.step
         if intervals == {"step"} and trainer.lightning_module.automatic_optimization:
-            steps = trainer.estimated_stepping_batches
-            horizon = Horizon(unit="steps", length=steps, used=trainer.global_step, setting="max_epochs")
-        else:
-            horizon = Horizon(
-                unit="epochs", length=trainer.max_epochs, used=trainer.current_epoch, setting="max_epochs"
-            )
-        return [*horizons, horizon]
+            used = trainer.global_step
+        return [*horizons, Horizon(length=trainer.max_epochs * self._data.steps, used=used, setting="max_epochs")]
 
     def _evaluate(self) -> dict[str, Any]:
         trainer = self._trainer

@@ -2,14 +2,17 @@
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import Any, TypeAlias
+from dataclasses import dataclass, replace
+from typing import Any, Protocol, TypeAlias
 
 from fedjob_client._instrumentation.step_meter import StepMeter, meter_of
 from fedjob_client.errors import _MisuseError
-from fedjob_client.script._frameworks.loaders import has_fixed_order, order_epoch
+from fedjob_client.randomness import privacy_source
+from fedjob_client.script._context import launch
+from fedjob_client.script._frameworks.loaders import continue_epoch, order_epoch, replace_own_seeds
 from fedjob_client.script._frameworks.schedule import Horizon
 from fedjob_client.script._round import Round
+from fedjob_client.script._schedules import without_steps
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +27,36 @@ class TrainingData:
     loaders: Sequence[Any]
     examples: int
     steps: int
+    accumulation: int
+    """The batches of a step."""
+
+
+@dataclass(kw_only=True)
+class Position:
+    """A client's place in its data and in the job, which is a part of its state."""
+
+    epoch: int = 0
+    """Finished passes over the data."""
+    step: int = 0
+    """Finished steps of the current pass."""
+    seed: int = 0
+    """The seed of its order."""
+    round: int | None = 0
+    """The last round that the client has begun; ``None`` if its state does not tell."""
+    missed: int = 0
+    """The steps of the rounds in which the client has not trained."""
+
+
+class Loop(Protocol):
+    """The loop of a library's trainer."""
+
+    position: Position
+
+    def horizons(self) -> list[Horizon]:
+        """Return the ends of the script's schedules, for the trainer's current counters."""
+
+    def catch_up(self, steps: int, epochs: int, /) -> None:
+        """Move the counters and the schedules on, as if the client had trained."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -43,31 +76,27 @@ class _Tally:
 
 
 class Pacer:
-    """Divides an endless training loop into rounds. A round always begins with an epoch.
+    """Divides an endless training loop into rounds. A round always begins with an epoch of the library.
+
+    If the last round has ended within a pass over the data, that epoch has only the rest of the pass.
 
     Args:
         rounds: The result of `script.rounds`.
         data: The training data.
         optimizers: The optimizers whose learning rates are watched.
-        horizons: Returns the ends of the script's schedules, for the trainer's current counters.
+        loop: The library's loop.
     """
 
-    def __init__(
-        self,
-        rounds: Iterator[Round],
-        data: TrainingData,
-        optimizers: Sequence[Any],
-        horizons: Callable[[], list[Horizon]],
-    ) -> None:
+    def __init__(self, rounds: Iterator[Round], data: TrainingData, optimizers: Sequence[Any], loop: Loop) -> None:
         if data.steps == 0:
             raise _MisuseError("the training data give no batch; add examples, or lower the script's batch size")
         self._rounds = rounds
         self._data = data
         self._optimizers = optimizers
-        self._horizons = horizons
+        self._loop = loop
         self._tally = self._begin_round()
-        for horizon in horizons():
-            left = horizon.rounds_left(self._tally.round.config, data.steps)
+        for horizon in loop.horizons():
+            left = horizon.rounds_left(self._steps_of(self._tally.round))
             log.warning("%s of the script allows %d rounds, including this one", horizon.setting, left)
 
     @property
@@ -75,6 +104,16 @@ class Pacer:
         """The steps that remain in this round; ``None`` if it is measured in epochs."""
         local_steps = self._tally.round.config.local_steps
         return None if local_steps is None else local_steps - self._tally.steps
+
+    @property
+    def is_cut(self) -> bool:
+        """True if the round is complete within a pass over the data."""
+        return self.steps_left == 0 and self._loop.position.step < self._data.steps
+
+    @property
+    def ends_epoch(self) -> bool:
+        """True if the round or the pass over the data is complete."""
+        return self.steps_left == 0 or self._loop.position.step >= self._data.steps
 
     @property
     def _is_complete(self) -> bool:
@@ -86,16 +125,29 @@ class Pacer:
         """If the round is complete, hand it in and wait for the next. That may set back all kept state."""
         if self._tally.steps == self._tally.steps_before_epoch:
             raise _MisuseError("an epoch of the script took no step; check that its data can be read more than once")
+        if not self.is_cut:
+            self._end_pass()
         if self._is_complete:
             self._report()
             self._tally = self._begin_round()
 
-    def begin_epoch(self, epoch: int) -> None:
-        """Order the data for an epoch, which is counted from 0 over all rounds."""
+    def begin_epoch(self) -> None:
+        """Order the data for an epoch."""
         tally = self._tally
+        position = self._loop.position
         loaders = self._data.loaders
+        if position.step >= self._data.steps:  # the data have shrunk since the last round
+            self._end_pass()
+        seed = tally.round.seed + tally.epochs * len(loaders)
+        if not position.step and not privacy_source():  # a secret seed must not reach the disk
+            position.seed = seed
+        is_cutting = position.step or (tally.round.config.local_steps or 0) % self._data.steps
         for place, loader in enumerate(loaders):
-            order_epoch(loader, epoch, tally.round.seed + tally.epochs * len(loaders) + place)
+            order_epoch(loader, position.epoch, seed + place)
+            if launch().has_origin:  # the earlier job has used the script's own orders
+                replace_own_seeds(loader, position.seed + place)
+            if is_cutting:
+                continue_epoch(loader, (position.seed or seed) + place, position.step * self._data.accumulation)
         tally.epochs += 1
         tally.steps_before_epoch = tally.steps
 
@@ -103,6 +155,7 @@ class Pacer:
         """Count a step of the optimizer, before the schedule moves on."""
         tally = self._tally
         tally.steps += 1
+        self._loop.position.step += 1
         rate = self._rate()
         if rate is not None:
             tally.rate = max(rate, tally.rate or 0.0)
@@ -119,20 +172,27 @@ class Pacer:
 
     def _begin_round(self) -> _Tally:
         current = next(self._rounds)
-        self._check_order(current.config.local_steps)
-        for horizon in self._horizons():
-            horizon.check(current.config, self._data.steps)
+        steps = self._steps_of(current)
+        position = self._loop.position
+        missed = 0 if position.round is None else (current.number - 1 - position.round) * steps
+        for horizon in self._loop.horizons():
+            replace(horizon, used=horizon.used + missed).check(steps)
+        if missed:
+            epochs = (position.missed % self._data.steps + missed) // self._data.steps
+            position.missed += missed
+            with without_steps():
+                self._loop.catch_up(missed, epochs)
+        position.round = current.number
         meter = meter_of(current.config)
-        meter.planned_steps = current.config.local_steps or current.config.epochs * self._data.steps
+        meter.planned_steps = steps
         return _Tally(round=current, meter=meter)
 
-    def _check_order(self, local_steps: int | None) -> None:
-        cuts_epoch = local_steps is not None and local_steps % self._data.steps != 0
-        if cuts_epoch and any(map(has_fixed_order, self._data.loaders)):
-            raise _MisuseError(
-                "training.localSteps ends each round within an epoch, but no sampler shuffles the training data, so "
-                "every round would skip the same examples; shuffle them, or use training.epochs"
-            )
+    def _steps_of(self, current: Round) -> int:
+        return current.config.local_steps or current.config.epochs * self._data.steps
+
+    def _end_pass(self) -> None:
+        self._loop.position.epoch += 1
+        self._loop.position.step = 0
 
     def _report(self) -> None:
         tally = self._tally

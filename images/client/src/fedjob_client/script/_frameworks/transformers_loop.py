@@ -11,12 +11,16 @@ from pathlib import Path
 from typing import Any, Final
 
 import transformers
+from torch.optim.lr_scheduler import ReduceLROnPlateau
+from transformers.optimization import GreedyLR
 from transformers.trainer_callback import DefaultFlowCallback, ExportableState, TrainerCallback
 from transformers.trainer_utils import SaveStrategy
 
+from fedjob_client.script._context import launch
 from fedjob_client.script._frameworks import refusals
 from fedjob_client.script._frameworks.loaders import count_examples, length_of, pin_epoch
-from fedjob_client.script._frameworks.pacer import Pacer, StartRounds, TrainingData
+from fedjob_client.script._frameworks.pacer import Pacer, Position, StartRounds, TrainingData
+from fedjob_client.script._frameworks.reference import Reference, reference_of
 from fedjob_client.script._frameworks.schedule import Horizon
 
 ENDLESS_SCHEDULES: Final = ("constant", "constant_with_warmup", "inverse_sqrt", "reduce_lr_on_plateau", "greedy")
@@ -54,20 +58,20 @@ def attach(trainer: Any, start: StartRounds, folder: str) -> None:
 class _TransformersProgress:
     """The trainer's counters, and the state that its callbacks declare."""
 
-    def __init__(self, trainer: Any) -> None:
+    def __init__(self, trainer: Any, position: Position) -> None:
         self._trainer = trainer
-        self.epoch = 0
-        """Finished epochs of all rounds, including those that a round has cut short."""
+        self._position = position
+        self.driven_schedules = [trainer.lr_scheduler]
 
     def state_dict(self) -> dict[str, Any]:
         return {
-            "epoch": self.epoch,
+            "position": dict(vars(self._position)),
             "counters": {name: getattr(self._trainer.state, name) for name in COUNTERS},
             "callbacks": [callback.state()["attributes"] for callback in self._callbacks()],
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        self.epoch = state["epoch"]
+        vars(self._position).update(state.get("position") or vars(Position(epoch=state["epoch"], round=None)))  # of 0.5
         vars(self._trainer.state).update(state["counters"])
         for callback, attributes in zip(self._callbacks(), state["callbacks"], strict=True):
             vars(callback).update(attributes)
@@ -80,12 +84,14 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
     """The callback that waits for the job between epochs."""
 
     _pacer: Pacer
+    _data: TrainingData
 
     def __init__(self, trainer: Any, start: StartRounds) -> None:
         self.planned_epochs = 0
         self._trainer = trainer
         self._start = start
-        self._progress = _TransformersProgress(trainer)
+        self.position = Position()
+        self._reference: Reference | None = None
         self._has_own_schedule = trainer.lr_scheduler is not None
         self._has_begun = False
         self._logged_step = 0
@@ -99,7 +105,7 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
         else:
             self._pacer = self._join(train_dataloader)
             self._has_begun = True
-        self._pacer.begin_epoch(self._progress.epoch)
+        self._pacer.begin_epoch()
         # The trainer divides the loss by the steps since its last log, and the step may have jumped.
         self._logged_step = state.global_step
         self._trainer._globalstep_last_logged = state.global_step  # noqa: SLF001 - it has no setter
@@ -110,16 +116,15 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
     def on_step_end(self, _args: Any, state: Any, control: Any, **_: Any) -> None:
         if (unlogged := getattr(self._trainer, "_tr_loss", None)) is not None:  # the trainer may log only rarely
             self._pacer.sample_loss(unlogged, state.global_step - self._logged_step)
-        # Rounding removes the trace that the trainer's own count leaves in the last digits.
-        share = round(state.epoch % 1, 9) or 1.0
-        state.epoch = self._progress.epoch + share
+        position = self.position
+        share = min(position.step * self._data.accumulation / len(self._data.loaders[0]), 1)
+        state.epoch = position.epoch + share + position.missed / self._data.steps
         if state.global_step >= state.max_steps:
             self._undo_last_step(state, control)
-        if self._pacer.steps_left == 0:
+        if self._pacer.ends_epoch:
             control.should_epoch_stop = True
 
     def on_epoch_end(self, _args: Any, _state: Any, control: Any, **_: Any) -> None:
-        self._progress.epoch += 1
         control.should_log = True  # so that no loss is carried into the next round
 
     def on_log(self, _args: Any, state: Any, _control: Any, logs: dict[str, Any], **_: Any) -> None:
@@ -140,27 +145,36 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
     def _join(self, loader: Any) -> Pacer:
         trainer = self._trainer
         examples = count_examples(loader, "training")
-        steps = math.ceil(len(loader) / trainer.args.gradient_accumulation_steps)
-        pin_epoch(loader, lambda: self._progress.epoch)
-        kept = [trainer.optimizer, trainer.lr_scheduler, trainer.accelerator.scaler, self._progress]
+        accumulation = trainer.args.gradient_accumulation_steps
+        steps = math.ceil(len(loader) / accumulation)
+        self._data = TrainingData(loaders=[loader], examples=examples, steps=steps, accumulation=accumulation)
+        pin_epoch(loader, lambda: self.position.epoch)
+        reference = self._reference = reference_of(trainer) if launch().has_origin else None
+        progress = _TransformersProgress(trainer, self.position)
+        kept = [trainer.optimizer, trainer.lr_scheduler, trainer.accelerator.scaler, progress, reference]
         evaluate = None if trainer.eval_dataset is None else self._evaluate
-        return Pacer(
-            self._start(trainer.model, kept, evaluate, [loader]),
-            TrainingData(loaders=[loader], examples=examples, steps=steps),
-            [trainer.optimizer],
-            self._horizons,
-        )
+        rounds = self._start(trainer.model, kept, evaluate, [loader])
+        return Pacer(reference.through(rounds) if reference else rounds, self._data, [trainer.optimizer], self)
 
-    def _horizons(self) -> list[Horizon]:
+    def catch_up(self, steps: int, _epochs: int, /) -> None:
+        self._trainer.state.global_step += steps
+        schedule = self._trainer.lr_scheduler
+        if not isinstance(schedule, ReduceLROnPlateau | GreedyLR):  # these follow the client's own metrics
+            for _ in range(steps):
+                schedule.step()
+
+    def horizons(self) -> list[Horizon]:
         args = self._trainer.args
         state = self._trainer.state
         if args.lr_scheduler_type in ENDLESS_SCHEDULES and not self._has_own_schedule:
             return []
         setting = "max_steps" if args.max_steps > 0 else "num_train_epochs"
-        return [Horizon(unit="steps", length=state.max_steps, used=state.global_step, setting=setting)]
+        return [Horizon(length=state.max_steps, used=state.global_step, setting=setting)]
 
     def _evaluate(self) -> dict[str, Any]:
         trainer = self._trainer
+        if self._reference:
+            self._reference.check("set spec.evaluation.modes to [Clients], and let all clients train in round 1")
         given = trainer.eval_dataset
         datasets = given.values() if isinstance(given, dict) else [given]
         examples = sum(length_of(dataset, "validation") for dataset in datasets)

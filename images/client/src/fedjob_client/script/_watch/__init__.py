@@ -1,6 +1,6 @@
-"""Notice a script that trains or evaluates something else than the job's model, by watching it run.
+"""Stop a script that trains or evaluates something else than the job's model, by watching it run.
 
-Each finding is a `Notice` for the job's warnings, with a detail for the client's log. The watchers change no result,
+Each finding is a `ScriptFaultError`, which ends the job. The watchers change no result,
 and copy no model: they compare *samples*, a few hundred values of a tensor.
 
 Start with `passes.py`. Only `samples.py` works without PyTorch. Of `script`, this folder may import `_optimizers`.

@@ -1,22 +1,36 @@
-"""Find the parameters, optimizers and schedules that a script has created before its loop, wherever it holds them."""
+"""Find the tensors, optimizers and schedules that a script has created before its loop, wherever it holds them."""
 
 import gc
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 import torch
 
 from fedjob_client.script._optimizers import attributes_of
+
+SHARDING: Final = {
+    "DeepSpeedEngine": "DeepSpeed",
+    "FullyShardedDataParallel": "FSDP",
+    "FSDPModule": "FSDP",
+    "ZeroRedundancyOptimizer": "ZeroRedundancyOptimizer",
+    "ShardedDataParallel": "FairScale",
+    "OSS": "FairScale",
+    "DistributedFusedAdam": "DistributedFusedAdam",
+}
+"""Classes that divide a model's weights or its optimizer's state among processes, with the names that users know."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Census:
     """The live objects of the process."""
 
+    tensors: list[Any]
     parameters: list[Any]
     optimizers: list[Any]
     schedules: list[Any]
     """Objects with the methods ``step`` and ``state_dict`` that hold an optimizer, as also timm's do."""
+    sharders: list[tuple[str, Any]]
+    """The objects of the classes in `SHARDING`, each after its name."""
 
 
 def take_census() -> Census:
@@ -25,12 +39,18 @@ def take_census() -> Census:
     objects = gc.get_objects()
     kinds = {id(type(item)): type(item) for item in objects}
     stepping = {key for key, kind in kinds.items() if _has_method(kind, "step") and _has_method(kind, "state_dict")}
-    learned = {key for key, kind in kinds.items() if issubclass(kind, torch.nn.Parameter)}
+    of_tensors = {key for key, kind in kinds.items() if issubclass(kind, torch.Tensor)}
+    sharding = {
+        key: name for key, kind in kinds.items() for base in kind.__mro__ if (name := SHARDING.get(base.__name__))
+    }
     steppers = [item for item in objects if id(type(item)) in stepping]
+    tensors = [item for item in objects if id(type(item)) in of_tensors]
     return Census(
-        parameters=[item for item in objects if id(type(item)) in learned],
+        tensors=tensors,
+        parameters=[item for item in tensors if issubclass(type(item), torch.nn.Parameter)],
         optimizers=[item for item in steppers if _is_optimizer(item) and "param_groups" in attributes_of(item)],
         schedules=[item for item in steppers if _is_schedule(item)],
+        sharders=[(sharding[id(type(item))], item) for item in objects if id(type(item)) in sharding],
     )
 
 
@@ -45,4 +65,4 @@ def _is_optimizer(item: Any) -> bool:
 def _is_schedule(item: Any) -> bool:
     if issubclass(type(item), torch.nn.Module) or hasattr(item, "param_groups"):
         return False
-    return any(map(_is_optimizer, attributes_of(item).values()))
+    return _has_method(type(item), "load_state_dict") and any(map(_is_optimizer, attributes_of(item).values()))

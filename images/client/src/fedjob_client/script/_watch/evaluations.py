@@ -15,21 +15,20 @@ import torch
 from torch.nn.modules.module import register_module_forward_pre_hook
 from torch.utils.weak import WeakIdKeyDictionary
 
-from fedjob_client._scripts.messages import Noticed
+from fedjob_client.errors import ScriptFaultError
+from fedjob_client.script._watch import faults
 from fedjob_client.script._watch.census import Census
-from fedjob_client.script._watch.samples import Lookup, is_weight, sample
-from fedjob_protocol.aggregator_api import Notice
+from fedjob_client.script._watch.samples import REFERENCE, Lookup, is_weight, sample
 
 COMPARED_LAYERS: Final = 3
 """The first may be an embedding, most of whose rows no training has changed."""
 
 
 class EvaluationWatch:
-    """Watches the evaluations of one process, and adds its findings to ``noticed``."""
+    """Watches the evaluations of one process."""
 
-    def __init__(self, module: Any, tensors: Mapping[str, Any], census: Census, noticed: Noticed) -> None:
+    def __init__(self, module: Any, tensors: Mapping[str, Any], census: Census) -> None:
         self._module = module
-        self._noticed = noticed
         self._hook = self._before_call
         self._handle: Any = register_module_forward_pre_hook(self._hook)
         self._handle.remove()
@@ -49,7 +48,7 @@ class EvaluationWatch:
 
     @contextmanager
     def watching(self, tensors: Mapping[str, Any]) -> Iterator[None]:
-        """Watch one evaluation. ``tensors`` have the global model."""
+        """Watch one evaluation. ``tensors`` have the global model. Raises `ScriptFaultError`."""
         self._lookup = Lookup(tensors)
         self._layers = {id(layer) for layer in self._module.modules()}
         self._seen: set[int] = set()
@@ -57,10 +56,15 @@ class EvaluationWatch:
         self._compared: set[int] = set()
         self._uses_model = False
         self._stale: set[str] = set()
+        self._found: list[str] = []
+        self._adapts = False
+        """True once the evaluation has called the model with gradients, as it does to fine-tune it."""
         with self._hooked():
             yield
         if self._stale and not self._uses_model:
-            self._note(f"a {min(self._stale)} that the script has copied before its loop")
+            self._found.append(f"a {min(self._stale)} that the script has copied before its loop")
+        if self._found:
+            raise ScriptFaultError(faults.OTHER_WEIGHTS, f"it calls {self._found[0]}")
 
     @contextmanager
     def _hooked(self) -> Iterator[None]:
@@ -94,22 +98,27 @@ class EvaluationWatch:
     def _check_own(self, layer: Any) -> None:
         """Compare the first trained layers that are called with the global model, at each of their calls."""
         self._uses_model = True
+        if self._adapts:
+            return
+        self._adapts = torch.is_grad_enabled() and id(layer) in self._loaded
         if len(self._compared) < COMPARED_LAYERS and id(layer) in self._loaded:
             self._compared.add(id(layer))
         if id(layer) not in self._compared:
             return
         name, loaded = self._loaded[id(layer)]
         value: Any = getattr(layer, name, None)
-        if not is_weight(value):
+        if not is_weight(value) or getattr(value, REFERENCE, False):
             return
         now = sample(value)
         expected = loaded.to(value.dtype).double().numpy()
         # A constraint, such as a largest norm, changes only some values.
         if now.shape == expected.shape and np.mean(now != expected) > 0.9:
-            self._note(f"the model with other values in a {type(layer).__name__}")
+            self._found.append(f"the model with other values in a {type(layer).__name__}")
 
     def _check_other(self, layer: Any) -> None:
         for value in filter(is_weight, layer.parameters(recurse=False)):
+            if getattr(value, REFERENCE, False):
+                continue
             if value not in self._first:  # it was created within the loop, or for this evaluation
                 self._first[value] = sample(value)
                 self._uses_model |= bool(self._lookup.name_of(value))
@@ -121,9 +130,6 @@ class EvaluationWatch:
             if self._lookup.name_of(value):
                 self._uses_model |= has_changed
             elif has_changed:
-                self._note(f"a {type(layer).__name__} outside the model whose weights the loop changes")
+                self._found.append(f"a {type(layer).__name__} outside the model whose weights the loop changes")
             else:
                 self._stale.add(type(layer).__name__)
-
-    def _note(self, subject: str) -> None:
-        self._noticed.setdefault(Notice.OTHER_WEIGHTS_EVALUATED, f"the evaluation calls {subject}")

@@ -14,12 +14,12 @@ import numpy as np
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
-from fedjob_client._scripts.messages import Noticed
-from fedjob_client.script._optimizers import attributes_of, optimizers_in, parameters_of, parts_of
+from fedjob_client.errors import ScriptFaultError
+from fedjob_client.script._optimizers import attributes_of, optimizers_in, parameters_of
+from fedjob_client.script._watch import faults
 from fedjob_client.script._watch.census import Census
 from fedjob_client.script._watch.samples import Lookup, distance, is_near, is_weight, sample
 from fedjob_client.trainer import Array, Params
-from fedjob_protocol.aggregator_api import Notice
 
 WATCHED: Final = 4
 """The number of weights, the largest, that are followed from one pass to the next."""
@@ -31,17 +31,19 @@ OF_PYTORCH: Final = frozenset(
 
 
 class PassWatch:
-    """Watches the passes of one process, and adds its findings to ``noticed``."""
+    """Watches the passes of one process."""
 
-    def __init__(self, module: Any, keep: Sequence[Any], census: Census, noticed: Noticed) -> None:
-        self._noticed = noticed
+    def __init__(self, module: Any, keep: Sequence[Any], census: Census) -> None:
         self._kept_optimizers = [part for item in keep for part in optimizers_in(item)]
-        kept_parts = {id(part) for item in keep for part in parts_of(item)}
-        self._unkept_schedules = [item for item in census.schedules if id(item) not in kept_parts]
         optimized = [parameter for optimizer in census.optimizers for parameter in parameters_of(optimizer)]
         lasting = {id(item): item for item in (*census.parameters, *optimized, *filter(torch.is_tensor, keep))}
         own = {id(item) for item in module.parameters()}
         self._outside = [weakref.ref(item) for key, item in lasting.items() if key not in own and is_weight(item)]
+        lookup = Lookup(dict(module.named_parameters()))
+        self._copies = {
+            key for key, item in lasting.items() if key not in own and is_weight(item) and lookup.name_of(item)
+        }
+        """The outside parameters that began with the model's values."""
         self._working_copies: dict[int, str] = {}
         """The model's names for outside parameters that the script trains, and then copies into the model."""
         self.has_stepped = False
@@ -49,12 +51,15 @@ class PassWatch:
 
     @contextmanager
     def watching(self, tensors: Mapping[str, Any], params: Params, notes: MutableMapping[str, Any]) -> Iterator[None]:
-        """Watch one pass. ``tensors`` have just been loaded from ``params``, and ``notes`` last until the next."""
+        """Watch one pass. ``tensors`` have just been loaded from ``params``, and ``notes`` last until the next.
+
+        Raises:
+            ScriptFaultError: The pass has trained something else than the job's model.
+        """
         outside = [item for reference in self._outside if (item := reference()) is not None and item.requires_grad]
         outside_before = [sample(item) for item in outside]
-        schedules_before = [_counters(item) for item in self._unkept_schedules]
         names = {id(value): name for name, value in tensors.items()} | self._working_copies
-        first_steps = _FirstSteps(names, tensors, notes, self._kept_optimizers, self._noticed)
+        first_steps = _FirstSteps(names, tensors, notes, self._kept_optimizers, set(map(id, outside)))
         with (
             register_optimizer_step_pre_hook(first_steps.before),
             register_optimizer_step_post_hook(first_steps.after),
@@ -62,9 +67,8 @@ class PassWatch:
             yield
         stepped = first_steps.stepped
         self.has_stepped |= bool(stepped)
-        for schedule, before in zip(self._unkept_schedules, schedules_before, strict=True):
-            if _counters(schedule) != before:
-                self._noticed[Notice.SCHEDULE_NOT_KEPT] = f"keep lacks the schedule {type(schedule).__name__}"
+        if first_steps.lost:
+            raise ScriptFaultError(faults.MODEL_IGNORED, first_steps.lost)
         lookup = Lookup(tensors)
         for item, values in zip(outside, outside_before, strict=True):
             is_learned = id(item) in stepped or item.grad is not None  # unlike an average of the weights
@@ -72,9 +76,11 @@ class PassWatch:
                 continue
             if name := lookup.name_of(item):
                 names[id(item)] = self._working_copies[id(item)] = name
-            else:
-                detail = f"the loop trains a parameter of shape {list(item.shape)} that the model lacks"
-                self._noticed.setdefault(Notice.TRAINED_OUTSIDE_MODEL, detail)
+                continue
+            # A copy gets gradients without being trained if the loss compares the model with it, as in MOON.
+            is_compared = id(item) not in stepped and (id(item) in self._copies or _is_among(item, params))
+            if not is_compared and id(item) not in first_steps.refreshed:
+                raise ScriptFaultError(faults.TRAINED_OUTSIDE, f"one has the shape {list(item.shape)}")
         trained = [name for key, name in names.items() if key in stepped and is_weight(tensors[name])]
         notes.clear()
         for name in sorted(trained, key=lambda name: -tensors[name].numel())[:WATCHED]:
@@ -90,26 +96,34 @@ class _FirstSteps:
         tensors: Mapping[str, Any],
         notes: Mapping[str, tuple[Array, Array]],
         kept_optimizers: Sequence[Any],
-        noticed: Noticed,
+        outside: set[int],
     ) -> None:
         self._names = names
         self._earlier = {name: values for name, values in notes.items() if name in tensors}
         self._loaded = {name: sample(tensors[name]) for name in self._earlier}
         self._kept_optimizers = kept_optimizers
-        self._noticed = noticed
+        self._tensors = tensors
+        self._outside = outside
         self._suspects: list[tuple[str, tuple[Any, ...], Array]] = []
         """For the current step: a weight's name, and the path and the values of what looks like a copy."""
         self._seen: weakref.WeakSet[Any] = weakref.WeakSet()
         self.stepped: set[int] = set()
+        self.refreshed: set[int] = set()
+        """The outside parameters that have begun this pass with the model's values, as the inner ones of Reptile do."""
+        self.lost: str | None = None
+        """A sign that the pass has lost the global model."""
 
     def before(self, optimizer: Any, *_: Any) -> None:
         if torch.compiler.is_compiling() or optimizer in self._seen:
             return
         self._seen.add(optimizer)
+        lookup = Lookup(self._tensors)
         for parameter in parameters_of(optimizer):
             if not parameter.requires_grad:
                 continue
             self.stepped.add(id(parameter))
+            if id(parameter) in self._outside and lookup.name_of(parameter):
+                self.refreshed.add(id(parameter))
             name = self._names.get(id(parameter), "")
             if name in self._earlier:
                 self._inspect(optimizer, name, parameter)
@@ -124,8 +138,7 @@ class _FirstSteps:
             # A step that begins by refreshing its copy leaves that nearer to the global model.
             now = sample(held[path])
             if distance(now, before) < distance(now, self._loaded[name]):
-                detail = f"the optimizer {type(optimizer).__name__} steps with a copy of {name} from the last round"
-                self._noticed[Notice.GLOBAL_MODEL_IGNORED] = detail
+                self.lost = f"the optimizer {type(optimizer).__name__} steps with a copy of {name} from the last round"
         self._suspects = []
 
     def _inspect(self, optimizer: Any, name: str, parameter: Any) -> None:
@@ -136,8 +149,7 @@ class _FirstSteps:
         now = sample(parameter)
         candidates = [last_start] if is_own_result else earlier
         if min(distance(now, values) for values in candidates) < 0.25 * distance(now, loaded):
-            detail = f"{name} has the values of an earlier round at the first step"
-            self._noticed[Notice.GLOBAL_MODEL_IGNORED] = detail
+            self.lost = f"{name} has the values of an earlier round at the first step"
         if is_own_result:
             return
         held = self._held(optimizer)
@@ -168,5 +180,6 @@ class _FirstSteps:
         return tensors
 
 
-def _counters(schedule: Any) -> dict[str, int]:
-    return {name: value for name, value in attributes_of(schedule).items() if type(value) is int}
+def _is_among(value: Any, params: Params) -> bool:
+    values = sample(value)
+    return any(array.shape == value.shape and np.array_equal(sample(array), values) for array in params.values())

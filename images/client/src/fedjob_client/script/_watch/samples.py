@@ -2,7 +2,7 @@
 
 import math
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 import numpy as np
@@ -14,6 +14,8 @@ from fedjob_protocol._numerics.tensors import half_type
 SIZE: Final = 256
 FEW: Final = 16
 """With fewer values, two tensors may be near each other by chance."""
+REFERENCE: Final = "_fedjob_is_reference"
+"""An attribute that is true while a tensor has the job's initial values, as the reference of DPO does."""
 
 
 def is_weight(value: Any) -> bool:
@@ -39,6 +41,15 @@ def sample(value: Any, like: Any = None) -> Array:
     return np.array(rounded.double().numpy()).reshape(-1)
 
 
+def memory_of(value: Any) -> int:
+    """Identify the memory of an array or a tensor, which its views have too."""
+    if hasattr(value, "untyped_storage"):
+        return int(value.untyped_storage().data_ptr())
+    while isinstance(getattr(value, "base", None), np.ndarray):
+        value = value.base
+    return id(value)
+
+
 def distance(first: Array, second: Array) -> float:
     """Return the Euclidean distance of two samples."""
     with np.errstate(all="ignore"):
@@ -54,14 +65,16 @@ class Lookup:
     """Finds the tensor of a model that has the values of another one. It samples each only once."""
 
     def __init__(self, tensors: Mapping[str, Any]) -> None:
-        self._tensors = {name: value for name, value in tensors.items() if is_weight(value)}
+        self._by_shape: dict[Any, dict[str, Any]] = {}
+        for name, value in tensors.items():
+            if is_weight(value):
+                self._by_shape.setdefault(value.shape, {})[name] = value
         self._samples: dict[str, Any] = {}
 
     def name_of(self, value: Any) -> str | None:
         """Return the name of a tensor that equals a value, in the coarser of their types."""
         values = None
-        for name in self._of_shape(value.shape):
-            own = self._tensors[name]
+        for name, own in self._by_shape.get(value.shape, {}).items():
             if name not in self._samples:
                 self._samples[name] = sample(own)
             if own.dtype == value.dtype:
@@ -72,6 +85,3 @@ class Lookup:
             if is_equal:
                 return name
         return None
-
-    def _of_shape(self, shape: Any) -> Iterable[str]:
-        return (name for name, own in self._tensors.items() if own.shape == shape)
