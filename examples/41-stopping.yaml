@@ -1,5 +1,5 @@
 # Early stopping, at a target or without improvement, and recovery from a divergence.
-# The learning rate is too high, so the loss grows. After three rounds with more than ten times the lowest loss, the next
+# The learning rate is too high, so the loss grows. After three rounds in which it is far too high, the next
 # round starts from the best model, with half the learning rate from then on. To see it: fedjob rounds runs/stopping
 # Run it: fedjob run examples/41-stopping.yaml
 apiVersion: fedjob.dev/v1alpha1

@@ -81,7 +81,7 @@ def test_every_command_takes_the_best_model_unless_it_is_asked_for_the_last(fini
     for command in (("model", "pull", "runs/walk", "--format", "npz"), ("model", "show", "runs/walk")):
         assert status.best.digest in call(*command).stdout
     report = json.loads(call("report", "runs/walk", "-o", "json").stdout)
-    assert (report["round"], report["metrics"]["overall"]) == (2, {"distance": 0})
+    assert (report["round"], report["digest"]) == (2, status.best.digest)
     assert status.model.digest in call("model", "pull", "runs/walk", "--checkpoint", "final").stdout
 
 

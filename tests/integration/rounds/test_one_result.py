@@ -43,9 +43,16 @@ def test_a_diverged_model_is_not_delivered(tmp_path, modes):
     rows = np.random.default_rng(3).permutation(np.column_stack([x, 1 - 3 * x]))
     np.savetxt(tmp_path / "rows.csv", rows, delimiter=",", header="x,y", comments="")
     data = {"name": "csv", "path": "rows.csv", "parameters": {"label": "y"}, "partition": {"scheme": "IID"}}
+    groups = [{"name": "sites", "replicas": 2}]
     training = {"learningRate": 0.2, "batchSize": 200}
     done = finished(
-        tmp_path, rounds=5, model={"name": "linear"}, data=data, training=training, evaluation={"modes": modes}
+        tmp_path,
+        rounds=5,
+        model={"name": "linear"},
+        data=data,
+        clientGroups=groups,
+        training=training,
+        evaluation={"modes": modes},
     )
     assert done.returncode == 1
     assert "the training diverged" in done.stdout + done.stderr

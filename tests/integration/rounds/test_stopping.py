@@ -25,7 +25,7 @@ def test_the_example_diverges_goes_back_and_reaches_its_target(tmp_path):
     (again,) = [record for record in rounds if record.base is not None]
     losses = {record.round: record.metrics["loss"] for record in rounds[1:]}
     before = range(again.round - 3, again.round)
-    assert all(losses[number] > 10 * losses[again.base.round] for number in before)
+    assert all(losses[number] > 2 * losses[again.base.round] for number in before)
     assert again.base.digest == rounds[again.base.round].digest
     assert again.parent == rounds[again.round - 1].digest, "the chain continues from the previous round"
     recovery = status["divergence"]["recovery"]

@@ -46,6 +46,7 @@ def model_card(
         "digest": digest,
         "isBest": status.best is not None and status.best.round == round_number,
         "metrics": dict(record.metrics or {}) if record else {},
+        "evaluationProblem": record.evaluation_problem if record else None,
         "examples": record.examples if record and counts_examples(job) else None,
         "warnings": [{"reason": warning.reason, "message": warning.message} for warning in all_warnings(status)],
         **_privacy(job, record, records),

@@ -383,7 +383,7 @@ class BestModel(Answer):
     value: Number
     """Value of the objective's metric."""
     examples: Counter | None = None
-    """With `model.exclude`: the examples behind the value. A round in which more clients evaluate replaces it."""
+    """The examples behind the value, if some clients may be missing. A round with more replaces this one."""
     metrics: tuple[Metric, ...] | None = Field(default=None, max_length=MAX_METRICS)
     """All metrics of the best model."""
     digest: Digest

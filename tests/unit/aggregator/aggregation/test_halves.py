@@ -72,7 +72,7 @@ def test_bfloat16_takes_part_in_no_arithmetic():
 )
 def test_a_checkpoint_names_a_tensor_that_its_type_cannot_hold(dtype, value, overflow):
     file = memoryview(encode({"w": np.array([1, value], np.float32)}))
-    checksummer = Checksummer(8, {"w": dtype}, halves)
+    checksummer = Checksummer(8, {"w": dtype}, kernels)
     checksummer.feed(file[:-8])
     checksummer.feed(file[-8:])
     assert checksummer.overflow == overflow

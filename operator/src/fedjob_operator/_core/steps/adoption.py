@@ -31,7 +31,7 @@ from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.steps.budget import spent_after, with_restart_warning
 from fedjob_operator._core.steps.divergence import watched
 from fedjob_operator._core.steps.participation import with_participation
-from fedjob_operator._core.steps.stopping import improves, usable_metrics
+from fedjob_operator._core.steps.stopping import improves, is_partial, may_be_best, usable_metrics
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.aggregator_api import (
     Judgement,
@@ -71,8 +71,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
     }
     if metrics:
         update["metrics"] = row.metrics
-        if spec.objective and spec.objective.metric in metrics and not record.overflow:
-            examples = record.evaluation_examples if spec.model.exclude else None
+        if spec.objective and spec.objective.metric in metrics and may_be_best(status, record, problem):
+            examples = record.evaluation_examples if spec.model.exclude or is_partial(problem) else None
             value = metrics[spec.objective.metric]
             model = BestModel(round=record.round, value=value, digest=record.digest, examples=examples)
             beats = partial(improves, spec, metrics, examples=examples)

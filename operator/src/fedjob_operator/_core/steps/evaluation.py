@@ -33,7 +33,7 @@ from fedjob_operator._core.state.observed import MAX_MESSAGE, Direction, PodRole
 from fedjob_operator._core.steps.collector import Collected, Collector
 from fedjob_operator._core.steps.secure_sums import FINISH_SECONDS, Refused
 from fedjob_operator._core.steps.secure_totals import described
-from fedjob_operator._core.steps.stopping import improves, usable_metrics
+from fedjob_operator._core.steps.stopping import improves, may_be_best, usable_metrics
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import (
     NON_FINITE_METRICS,
@@ -263,13 +263,14 @@ def _recorded(context: Context, record: RoundRecord, results: Sequence[Result]) 
     metrics = usable_metrics(context.spec, metrics)
     problem = next((result.problem for result in results if result.problem), None)
     spread = next((result.spread for result in results if result.spread), {})
+    is_better = improves(context.spec, metrics, context.status.best, examples=first.examples)
     evaluation = EvaluationReport(
         job_uid=context.job.training_uid,
         term=context.status.term,
         digest=record.digest,
         metrics=metrics,
         examples=first.examples,
-        best=not record.overflow and improves(context.spec, metrics, context.status.best, examples=first.examples),
+        best=is_better and may_be_best(context.status, record, problem),
         problem=problem[:MAX_MESSAGE] if problem else None,
         clients=tuple(item for result in results for item in result.clients),
         spread=dict(spread),

@@ -21,6 +21,8 @@ from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion
 from fedjob_protocol._codes.metric_names import foremost
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.client_api import non_finite_metrics
+from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import MAX_METRIC_NAME
 
 
@@ -40,10 +42,25 @@ def improves(
         return True
     if traits(spec).stops_itself:  # its result is the model at which it converges, so the newest is always the best
         return True
-    if best.examples is not None and (examples or 0) > best.examples:  # more clients have their personal layers now
+    if best.examples is not None and (examples or 0) > best.examples:  # more clients have evaluated this one
         return True
     gain = value - best.value if spec.objective.mode is ObjectiveMode.MAX else best.value - value
     return gain > min_delta
+
+
+def may_be_best(status: FederatedJobStatus, record: RoundRecord, problem: str | None) -> bool:
+    """Return whether a round competes for the best model; ``problem`` is that of its evaluation.
+
+    A metric may look better only because a client is missing. If one stays away, the later rounds have to compete.
+    """
+    previous = next((row for row in reversed(status.recent_rounds) if row.metrics), None)
+    is_newly_partial = is_partial(problem) and previous is not None and not is_partial(previous.evaluation_problem)
+    return not (record.overflow or is_newly_partial)
+
+
+def is_partial(problem: str | None) -> bool:
+    """Return whether the problem of an evaluation is that answers are missing."""
+    return bool(problem) and not non_finite_metrics(problem)
 
 
 def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
@@ -90,7 +107,7 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
     objective = spec.objective
     if stop is None or objective is None:
         return None
-    reached = {metric.name: metric.value for metric in status.metrics}.get(objective.metric)
+    reached = status.best.value if status.best else None
     if stop.target is not None and reached is not None:
         ahead = reached - stop.target if objective.mode is ObjectiveMode.MAX else stop.target - reached
         if ahead >= 0:
