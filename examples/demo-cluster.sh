@@ -51,7 +51,7 @@ kind load docker-image --name "$cluster" "$REGISTRY/operator:$TAG" "$REGISTRY/cl
 step 'Installing the operator'
 # A rebuilt image keeps its tag, so only this annotation makes Kubernetes replace the operator's pod.
 image_id=$(docker image inspect --format '{{.Id}}' "$REGISTRY/operator:$TAG")
-helm upgrade --install fedjob charts/fedjob --namespace fedjob-system --create-namespace --wait --set jobs.gpu.enabled=true \
+helm upgrade --install fedjob charts/fedjob --namespace fedjob-system --create-namespace --wait \
   --set-string "registry=$REGISTRY,operator.podAnnotations.image-id=$image_id" \
   --set-string "operator.image.tag=$TAG,jobs.client.image.tag=$TAG,jobs.aggregator.image.tag=$TAG" >/dev/null ||
   fail "Helm could not install the operator. Look at its pod: kubectl --kubeconfig '$KUBECONFIG' describe pods --namespace fedjob-system"

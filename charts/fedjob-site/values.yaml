@@ -55,6 +55,9 @@ training:
   # CPU, memory and ephemeral storage. A job names its GPUs itself.
   resources:
     requests: {cpu: 50m, memory: 256Mi}
+  # For each GPU of a pod, if that is more. The limits above cap them. A job with `device: CPU` does not get them.
+  gpuResources:
+    requests: {cpu: "2", memory: 8Gi}
   nodeSelector: {}
   tolerations: []
   affinity: {}

@@ -62,14 +62,12 @@ jobs:
     image: {repository: "", tag: "", digest: ""}
   # Image of those of these pods that get no GPU. It has PyTorch without CUDA.
   clientTorchCpu:
-    # false gives them the image of clientTorch.
+    # false gives them the image of clientTorch, except in jobs on fake GPUs, which have `gpus` and `device: CPU`.
     enabled: false
     # Default: client-torch-cpu beside the client's repository, with the client's tag.
     image: {repository: "", tag: "", digest: ""}
+  # Pods with `gpus`.
   gpu:
-    # Let `gpus` select an image that can use them, with the requests below and more scratch space. Set this in a new
-    # installation. It is off so that an upgrade keeps the images, requests and digests of your manifests.
-    enabled: false
     # Image of those pods that need no PyTorch. Default: client-cuda beside the client's repository, with the client's tag.
     image: {repository: "", tag: "", digest: ""}
     # For each GPU of a pod. Limits and the namespace's LimitRanges cap them.

@@ -231,7 +231,6 @@ _CLIENT_GROUP: Final = (
         message="is less than replicas",
         field=".maxReplicas",
     ),
-    Validation(rule="self.device != 'CPU' || self.gpus == 0", message="must be 0, as device is CPU", field=".gpus"),
     *(
         Validation(
             rule=f"!has(self.{name}) || {_has_script('self')}",

@@ -33,9 +33,6 @@ WARNINGS: Final = {
             "PyTorch has [no deterministic kernel](../operate/gpus.md) for an operation, or a setting prevents its "
             "use, so the model may not be reproducible."
         ),
-        "GpuUnused": (
-            "Pods have held GPUs, but [trained on the CPU](../operate/gpus.md#checking-that-the-gpus-are-used)."
-        ),
         "CodeIncomplete": (
             "The pods lack submodules, files in Git LFS or broken links of [the commit](../operate/code.md)."
         ),

@@ -102,9 +102,15 @@ def test_pods_can_be_corrected_until_round_1_has_opened(api_server, status):
     job = Job(api_server, clientGroups=[GROUP])
     stored = FederatedJob.from_document(job.write_status(**status).ok()).status
     is_allowed = stored.completion_time is None and not has_opened_round_1(stored)
-    group = {**GROUP, "image": "other:1", "gpus": 2, "template": {"spec": {"nodeSelector": {"a": "b"}}}}
+    group = {
+        **GROUP,
+        "image": "other:1",
+        "gpus": 2,
+        "device": "CPU",
+        "template": {"spec": {"nodeSelector": {"a": "b"}}},
+    }
     assert job.replace(clientGroups=[group]).status == (200 if is_allowed else 422)
-    assert job.replace(clientGroups=[GROUP], evaluation={"gpus": 1}).status == (200 if is_allowed else 422)
+    assert job.replace(clientGroups=[group], evaluation={"gpus": 1}).status == (200 if is_allowed else 422)
     assert fields(job.replace(clientGroups=[{**GROUP, "trainer": "own:Other"}])) == {"spec.clientGroups"}
 
 

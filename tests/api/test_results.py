@@ -55,7 +55,9 @@ def test_a_store_that_refuses_holds_the_job_without_gpus_until_its_secret_is_cor
     cluster.set_gpus(1)
     request.addfinalizer(lambda: cluster.set_gpus(0))
     results = {"url": bucket.url, "secretName": "store"}
-    cluster.submit(home, a_steered_job("j", folder, clients=1, rounds=1, group={"gpus": 1}, results=results))
+    cluster.submit(
+        home, a_steered_job("j", folder, clients=1, rounds=1, group={"gpus": 1, "device": "CPU"}, results=results)
+    )
     until_message(cluster, home, 'secret "store" not found')
     variables = {"AWS_ENDPOINT_URL": address, "AWS_METADATA_ENDPOINT": address}
     variables |= {"AWS_ACCESS_KEY_ID": "key-of-reader", "AWS_SECRET_ACCESS_KEY": SECRET}

@@ -22,7 +22,7 @@ def test_a_study_in_turns_survives_its_operator_and_gives_the_same_results(clust
     expected = completed(write_manifest(tmp_path, job), "permanent").document()["status"]
     job["spec"]["clientPods"] = "PerRound"
     for group in job["spec"]["clientGroups"]:
-        group["gpus"] = 1
+        group |= {"gpus": 1, "device": "CPU"}
     first = operators.start(namespace)
     cluster.submit(namespace, job)
     cluster.until(namespace, "study", lambda status: "survey" in status, "the survey")
@@ -42,5 +42,5 @@ def test_a_study_in_turns_survives_its_operator_and_gives_the_same_results(clust
     assert status["metrics"]
     for field in ("model", "metrics", "survey"):
         assert status[field] == expected[field], field
-    assert [warning["reason"] for warning in status["warnings"]] == ["GpuUnused"]  # the GPU is fake
+    assert "warnings" not in status
     assert tracebacks(first) + tracebacks(second) == []

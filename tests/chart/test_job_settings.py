@@ -49,3 +49,16 @@ def test_the_values_of_an_earlier_release_suffice(helm):
     assert settings.client_torch_cpu is None
     assert settings.common_metadata is None
     assert settings.results.image == "fedjob.invalid/server:7"
+
+
+@pytest.mark.parametrize(
+    "values", [{}, {"jobs__gpu__enabled": False}, {"jobs__gpu__enabled": True}, {"jobs__gpu": None}]
+)
+def test_pods_with_gpus_have_their_defaults_whatever_values_an_upgrade_reuses(helm, values):
+    gpu = jobs(helm.template("--is-upgrade", jobs__client__image__tag="7", **values)).gpu
+    assert (gpu.image, gpu.fake_image) == ("fedjob.invalid/client-cuda:7", CPU_IMAGE)
+    assert gpu.resources == {"requests": {"cpu": "2", "memory": "8Gi"}}
+
+
+def test_fake_gpus_keep_the_administrators_own_pytorch(helm):
+    assert jobs(helm.template(jobs__clientTorch__image__repository="mine")).gpu.fake_image is None

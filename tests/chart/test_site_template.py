@@ -107,6 +107,15 @@ def test_a_whole_policy_replaces_the_draft_and_its_change_restarts_the_agent(hel
     assert not first.of("Secret")
 
 
+def test_pods_with_gpus_get_the_requests_of_the_operators_and_fake_ones_the_image_without_cuda(helm):
+    settings = settings_of(render(helm, **SITE, training__image__tag="7"))
+    assert settings.gpu_resources == {"requests": {"cpu": "2", "memory": "8Gi"}}
+    assert settings.fake_gpu_image == "fedjob.invalid/client-torch-cpu:7"
+    own = {"training__image__repository": "mine", "training__gpuResources__requests__memory": "1Gi"}
+    settings = settings_of(render(helm, **SITE, **own))
+    assert (settings.fake_gpu_image, settings.gpu_resources["requests"]["memory"]) == (None, "1Gi")
+
+
 def test_a_change_of_the_pods_restarts_the_agent(helm):
     assert agent_of(render(helm, **SITE)) != agent_of(render(helm, **SITE, maxGpus=1))
 

@@ -56,11 +56,12 @@ def _launched_for_a_group(link):
 
 def answers():
     """Return what a client without a job says about its device."""
-    from fedjob_client._program.backend import lab_placement  # noqa: PLC0415
+    from fedjob_client._cuda.choice import simple_backend, simple_problem  # noqa: PLC0415
     from fedjob_client._program.lab import SimpleTrainRequest, train_simple  # noqa: PLC0415
     from fedjob_protocol.config import Device  # noqa: PLC0415
 
-    return [train_simple(SimpleTrainRequest(), index=0, device=Device.AUTO).backend, *lab_placement(Device.AUTO)]
+    trained = train_simple(SimpleTrainRequest(), index=0, device=Device.AUTO).backend
+    return [trained, simple_backend(Device.AUTO), simple_problem(Device.AUTO)]
 
 
 if __name__ == "__main__":

@@ -12,6 +12,8 @@ from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
 
 GPU: Final = "nvidia.com/gpu"
+FAKE_GPU: Final = {"gpus": 1, "device": "CPU"}
+"""The fields of a group whose clients hold one."""
 NODE_LABEL: Final = "fedjob.dev/fake-gpus"
 NAMESPACE: Final = "fake-gpus"
 NAME: Final = "fake-gpus"

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.e2e.gpus import FAKE_GPU
 from tests.e2e.installation import load
 from tests.e2e.jobs import JOB_SECONDS, client_selector, is_complete, job_selector, running, uids_of
 from tests.support.git_server import commit_files, git_handler, serving
@@ -22,10 +23,6 @@ EXAMPLE = ROOT / "examples/07-gpus"
 FEDJOB = Path(sys.executable).with_name("fedjob")
 PASSWORD = "password-of-the-team"
 SECONDS = 5 * JOB_SECONDS
-SMALL_GPUS = (
-    "--set=jobs.gpu.enabled=true",
-    "--set=jobs.gpu.resources.requests.cpu=100m,jobs.gpu.resources.requests.memory=1Gi",
-)
 TRAIN = """
 import numpy as np
 import step
@@ -91,7 +88,7 @@ def test_each_mistake_has_its_reason_and_a_corrected_job_keeps_its_lock(kubectl,
     index.publish("step", "1")
     first = commit_files(tmp_path / "team", {"train.py": TRAIN, "needs.txt": "step", "typo.txt": "stepp"})
     git = {"url": url, "commit": first, "secretName": "git"}
-    group = {"name": "north", "replicas": 2, "gpus": 1, "trainer": "train.py", "image": f"fedjob.invalid/client:{tag}"}
+    group = {"name": "north", "replicas": 2, "trainer": "train.py", "image": f"fedjob.invalid/client:{tag}", **FAKE_GPU}
 
     def apply(requirements="needs.txt", git=git, **fields):
         spec = {"code": {"git": git, "requirements": requirements}, "clientGroups": [group | fields]}
@@ -99,7 +96,6 @@ def test_each_mistake_has_its_reason_and_a_corrected_job_keeps_its_lock(kubectl,
 
     with serving(index.handler(), host) as index_url:
         chart(
-            *SMALL_GPUS,
             f"--set=jobs.code.indexUrl={index_url}",
             f"--set=networkPolicy.egress[0].ipBlock.cidr={host}/32",
         )
@@ -134,11 +130,13 @@ def test_each_mistake_has_its_reason_and_a_corrected_job_keeps_its_lock(kubectl,
 def test_the_lightning_example_loses_a_pod_and_ends_with_the_undisturbed_digest(
     kubectl, chart, torch_image, tag, url, tmp_path
 ):
-    chart(*SMALL_GPUS, f"--set=jobs.clientTorch.image.repository={torch_image.rpartition(':')[0]}")
+    chart(f"--set=jobs.clientTorchCpu.image.repository={torch_image.rpartition(':')[0]}")
     shutil.copytree(EXAMPLE, tmp_path / "team/examples/07-gpus")
     job = yaml.safe_load((EXAMPLE / "job.yaml").read_bytes())
     job["spec"]["code"]["git"] |= {"url": url, "commit": commit_files(tmp_path / "team", {}), "secretName": "git"}
     job["spec"]["rounds"] = 30
+    for group in job["spec"]["clientGroups"]:
+        group["device"] = "CPU"
     version = (ROOT / "VERSION").read_text(encoding="utf-8").strip()
     kubectl("apply", "-f", "-", text=(EXAMPLE / "data.yaml").read_text(encoding="utf-8").replace(version, tag))
     kubectl("wait", "--for=condition=Complete", "job/make-scans", "--timeout=120s", seconds=130)
@@ -149,10 +147,10 @@ def test_the_lightning_example_loses_a_pod_and_ends_with_the_undisturbed_digest(
     killed = kubectl.wait_for_job("killed", is_complete, "Complete", SECONDS)
     kubectl.apply(job | {"metadata": {"name": "calm"}})
     calm = kubectl.wait_for_job("calm", is_complete, "Complete", SECONDS)
-    print(kubectl("get", RESOURCE), killed["model"], killed["warnings"], killed["code"]["lock"], sep="\n")
+    print(kubectl("get", RESOURCE), killed["model"], killed["code"]["lock"], sep="\n")
     assert killed["model"] == calm["model"]
     assert killed["best"]["value"] > 0.9
-    assert [warning["reason"] for warning in killed["warnings"]] == ["GpuUnused"]
+    assert "warnings" not in killed
 
     command(FEDJOB, "model", "pull", "calm", "-n", kubectl.namespace, "--file", tmp_path / "model.safetensors")
     card = json.loads((tmp_path / "model.safetensors.json").read_bytes())

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.e2e.claims import TEMPLATE, ClaimedGpus, claim_template, prepared_for
-from tests.e2e.gpus import NODE_LABEL, Gpus
+from tests.e2e.gpus import FAKE_GPU, NODE_LABEL, Gpus
 from tests.e2e.jobs import (
     JOB_SECONDS,
     LONG_TRAINING,
@@ -76,9 +76,9 @@ def test_pods_get_the_node_runtime_priority_and_scheduler_of_the_template(kubect
             "schedulerName": scheduler,
         }
         others = {"template": {"spec": {"tolerations": [TOLERATION]}}}
-        kubectl.apply(digits("without", clients=1, rounds=1, aggregator=others, group={"gpus": 1}))
+        kubectl.apply(digits("without", clients=1, rounds=1, aggregator=others, group=FAKE_GPU))
         storage = {"storage": {"size": "64Mi", "retentionPolicy": {"whenDeleted": "Delete"}}}
-        group = {"gpus": 1, "template": {"spec": spec}}
+        group = FAKE_GPU | {"template": {"spec": spec}}
         placed = {"group": group, "aggregator": {**storage, **others}, "evaluation": others}
         kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, training=LONG_TRAINING, **placed))
         kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.e2e.gpus import GPU, Gpus, all_names, devices_of
+from tests.e2e.gpus import FAKE_GPU, GPU, Gpus, all_names, devices_of
 from tests.e2e.jobs import (
     JOB_SECONDS,
     LONG_TRAINING,
@@ -48,7 +48,7 @@ def until_unavailable(kubectl: Kubectl, name: str) -> str:
 
 def test_clients_wait_for_the_plugin_get_dedicated_gpus_and_outlast_it(kubectl, plugin):
     plugin.stop()
-    kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING))
+    kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group=FAKE_GPU, training=LONG_TRAINING))
     assert f"Insufficient {GPU}" in until_unavailable(kubectl, "job")
     plugin.start()
     plugin.set(2)
@@ -72,7 +72,7 @@ def test_clients_wait_for_the_plugin_get_dedicated_gpus_and_outlast_it(kubectl, 
 
 def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, gpus):
     gpus.set(4)
-    small = {"clients": 3, "rounds": MANY_ROUNDS, "group": {"gpus": 1}, **UNEVALUATED}
+    small = {"clients": 3, "rounds": MANY_ROUNDS, "group": FAKE_GPU, **UNEVALUATED}
     kubectl.apply(digits("first", training=LONG_TRAINING, **small))
     kubectl.wait_for_job("first", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     kubectl.apply(digits("second", **small))
@@ -92,7 +92,7 @@ def test_a_waiting_job_gives_back_the_gpu_that_a_started_one_has_lost(kubectl, g
 
 def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kubectl, gpus):
     quorum = {"minClients": 1, "joinWaitSeconds": 1, "roundPolicy": {"minReports": 1, "deadlineSeconds": 10}}
-    kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group={"gpus": 1}, training=LONG_TRAINING, **quorum))
+    kubectl.apply(digits("job", clients=2, rounds=MANY_ROUNDS, group=FAKE_GPU, training=LONG_TRAINING, **quorum))
     kubectl.wait_for_job("job", lambda status: status.get("clients", {}).get("ready") == 2, "both clients", JOB_SECONDS)
     kubectl.wait_for_job("job", lambda status: committed(status) >= 1, "round 1", JOB_SECONDS)
     first, second = running(kubectl, client_selector("job"))
@@ -114,8 +114,8 @@ def test_an_unhealthy_gpu_is_not_reallocated_and_rounds_continue_without_it(kube
 
 def test_requests_that_no_node_can_meet_are_reported_and_fixable(kubectl, gpus):
     template = {"spec": {"containers": [{"name": "client", "resources": {"limits": {"nvidia.com/mig-1g.5gb": 1}}}]}}
-    kubectl.apply(digits("sliced", clients=1, rounds=1, group={"template": template}, **UNEVALUATED))
-    kubectl.apply(digits("greedy", rounds=2, clients=2, group={"gpus": 3}))
+    kubectl.apply(digits("sliced", clients=1, rounds=1, group={"template": template, "device": "CPU"}, **UNEVALUATED))
+    kubectl.apply(digits("greedy", rounds=2, clients=2, group=FAKE_GPU | {"gpus": 3}))
 
     def waits(status: dict) -> bool:
         return status.get("reason") == "GpuUnavailable" and status.get("gpus", {}).get("waiting") == 6
@@ -159,7 +159,7 @@ def test_eight_clients_share_two_gpus_in_waves_and_a_suspension_repeats_the_roun
         current = status.get("currentRound") or {}
         return current.get("number") == 2 and current.get("reported", 0) >= 1
 
-    kubectl.apply(digits("job", clientPods="PerRound", group={"gpus": 1}, **SAMPLED))
+    kubectl.apply(digits("job", clientPods="PerRound", group=FAKE_GPU, **SAMPLED))
     with watched(kubectl, "job") as seen:
         kubectl.wait_for_job("job", second_wave, "the second wave of round 2", JOB_SECONDS)
         assert suspend(kubectl, "job").get("gpus", {}).get("held", 0) == 0
@@ -173,7 +173,7 @@ def test_eight_clients_share_two_gpus_in_waves_and_a_suspension_repeats_the_roun
 
 def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     gpus.set(2, refuses=True)
-    kubectl.apply(digits("job", clients=2, rounds=2, group={"gpus": 1}))
+    kubectl.apply(digits("job", clients=2, rounds=2, group=FAKE_GPU))
 
     def refused(status: dict) -> bool:
         cond = condition(status, "ClientsReady")
@@ -185,25 +185,23 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     assert committed(status) == 2
 
 
-def test_a_client_reports_an_unusable_gpu(kubectl, gpus):
-    for name, device in (("auto", "Auto"), ("gpu", "GPU")):
-        group = {"gpus": 1, "device": device}
-        kubectl.apply(
-            digits(name, clients=1, rounds=MANY_ROUNDS, group=group, model={"name": "softmax"}, training=LONG_TRAINING)
-        )
+def test_a_client_on_the_cpu_is_replaced_until_its_job_fails_or_gets_the_device_cpu(kubectl, gpus, tag):
+    image = f"fedjob.invalid/client:{tag}"
+    small = {"spec": {"containers": [{"name": "client", "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}}}]}}
+    spec = {"clients": 1, "rounds": 2, "model": {"name": "softmax"}}
+    group = {"gpus": 1, "image": image, "template": small}
+    kubectl.apply(digits("left", group=group, startupDeadlineSeconds=45, **spec))
+    kubectl.apply(digits("corrected", group=group, **spec))
 
-    def on_the_cpu(status: dict) -> bool:
-        cond = condition(status, "ClientsReady")
-        return (cond.get("status"), cond.get("reason")) == ("True", "GpuUnavailable") and committed(status) >= 1
+    def says_why(status: dict) -> bool:
+        return all(words in status.get("message", "") for words in ("no NVIDIA driver", "device: CPU"))
 
-    auto = kubectl.wait_for_job("auto", on_the_cpu, "a round on the CPU", JOB_SECONDS)
-    assert "requested a GPU but computing on the CPU: client 0" in condition(auto, "ClientsReady")["message"]
+    kubectl.wait_for_job("corrected", says_why, "the cause and the remedy", JOB_SECONDS)
+    fix_group(kubectl, "corrected", {"device": "CPU"})
+    assert committed(kubectl.wait_for_job("corrected", is_complete, "Complete", JOB_SECONDS)) == 2
 
-    def waits(status: dict) -> bool:
-        cond = condition(status, "ClientsReady")
-        return (cond.get("status"), cond.get("reason")) == ("False", "GpuUnavailable") and "no NVIDIA driver" in cond[
-            "message"
-        ]
-
-    kubectl.wait_for_job("gpu", waits, "GpuUnavailable", REASON_SECONDS)
-    assert committed(kubectl.status("gpu")) < 1
+    kubectl("wait", "--for=condition=Failed", f"{RESOURCE}/left", "--timeout=120s", seconds=130)
+    left = kubectl.status("left")
+    assert (left["reason"], says_why(left), committed(left) < 0) == ("GpuUnavailable", True, True)
+    assert len(left["stoppedPods"]) > 1
+    wait_until(lambda: not running(kubectl, client_selector("left")), "the return of the GPU")

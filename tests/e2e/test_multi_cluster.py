@@ -13,7 +13,7 @@ import yaml
 from tests.e2e import pytorch
 from tests.e2e.hubs import coordinate, free_node_port, node_address
 from tests.e2e.installation import build_and_load, load
-from tests.e2e.jobs import JOB_SECONDS, is_complete, uids_of
+from tests.e2e.jobs import JOB_SECONDS, fix_group, is_complete, uids_of
 from tests.e2e.sites import AGENT, TRAINING, existing_cluster, gpus_of, second_cluster, site_namespace
 from tests.support.cluster import hubs
 from tests.support.federations import Agent, write_patients
@@ -119,10 +119,10 @@ def stored_code(kubectl, home, script):
 
 
 def job(name, group=None, **spec):
-    """Return the example's job. Fields that are ``None`` are left out."""
+    """Return the example's job for fake GPUs. Fields that are ``None`` are left out."""
     document = example("job")
     document["metadata"]["name"] = name
-    document["spec"]["clientGroups"][0] |= group or {}
+    document["spec"]["clientGroups"][0] |= {"device": "CPU"} | (group or {})
     document["spec"] = {field: value for field, value in (document["spec"] | spec).items() if value is not None}
     return document
 
@@ -226,6 +226,8 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
     sites_cluster.set_gpus(2)
     pod, log = await_hold(north)
     assert gpus_of(pod) == 1
+    assert pod["spec"]["containers"][0]["resources"]["requests"]["memory"] == "256Mi"
+    assert kubectl.status("lesions")["summary"]["gpus"].endswith("/3")
     assert "the server is out of reach" in log
     north.kubectl("delete", "pod", pod["metadata"]["name"], "--now")
     assert await_hold(north)[0]["metadata"]["uid"] != pod["metadata"]["uid"]
@@ -253,7 +255,7 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
         list(pool.map(lambda site: site.install("--reuse-values", values={"idleSeconds": 1}), (north, south)))
     (home / "train.py").write_text(COUNTING, encoding="utf-8")
     changes = "--set=metadata.name=turns", "--set=spec.rounds=2", "--set=spec.evaluation.modes=[]"
-    coordinate(kubectl, home, "submit", "job.yaml", *changes)
+    coordinate(kubectl, home, "submit", "job.yaml", *changes, "--set=spec.clientGroups[0].device=CPU")
     await_listing(kubectl, "turns", "north, south, west: Approval")  # other code needs people again
     for site in (north, south, west):
         site.command("approve", "turns")
@@ -312,6 +314,45 @@ def test_a_deployment_moves_to_the_chart_and_then_runs_an_allowed_image(
     assert allowed in north.command("show", "allowed")
     north.command("approve", "allowed")
     digest_of(kubectl, "allowed")  # only that image has the script
+    assert_nothing_is_left(north)
+
+
+def test_a_site_replaces_a_pod_on_the_cpu_until_the_job_fails_or_gets_the_device_cpu(
+    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+):
+    sites_cluster.set_gpus(1)
+    invite(kubectl, home, "north")
+    north = stack.enter_context(site_namespace(sites_cluster, "north", tmp_path))
+    north.add_data("scans", home / "north.npz", "scans.npz")
+    for_gpus = {"requests": {"cpu": "100m", "memory": "300Mi"}}  # the node is too small for the default
+    north.install(*from_example(home, "north"), values=chart_values(loaded_images["client"], gpuResources=for_gpus))
+    await_sites(kubectl, 1)
+    north.command("confirm", north.code(), "--without-secure-aggregation")
+    code = stored_code(kubectl, home, COUNTING)
+    on_cpu = "held a GPU but computed on the CPU"
+
+    def approve(name):
+        await_listing(kubectl, name, "north: Approval")
+        north.command("approve", name)
+
+    kubectl.apply(plain_job("left", {"device": "Auto"}, code=code, startupDeadlineSeconds=60))
+    approve("left")
+    first = wait_until(north.training_pods, "a training pod", SECONDS)[0]
+    assert first["spec"]["containers"][0]["resources"]["requests"]["memory"] == "300Mi"
+    await_message(kubectl, "left", on_cpu)
+    wait_until(lambda: "there is no device of a GPU" in north.command("jobs"), "the cause at the site", SECONDS)
+    wait_until(lambda: uids_of(north.kubectl, TRAINING) - {first["metadata"]["uid"]}, "another pod", SECONDS)
+    kubectl("wait", "--for=condition=Failed", f"{RESOURCE}/left", "--timeout=180s", seconds=200)
+    left = kubectl.status("left")
+    assert (left["reason"], on_cpu in left["message"], committed(left) < 0) == ("GpuUnavailable", True, True)
+    assert_nothing_is_left(north)
+
+    kubectl.apply(plain_job("corrected", {"device": "Auto"}, code=code))
+    approve("corrected")
+    await_message(kubectl, "corrected", "set device: CPU")
+    fix_group(kubectl, "corrected", {"device": "CPU"})
+    approve("corrected")  # the site approves the device too
+    digest_of(kubectl, "corrected")
     assert_nothing_is_left(north)
 
 

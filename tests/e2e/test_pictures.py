@@ -43,7 +43,7 @@ def test_a_killed_pod_does_not_change_the_fine_tuned_model(kubectl, plugin, torc
     template = {"spec": {"containers": [{"name": "client", "volumeMounts": []}], "volumes": []}}
     for name in ("base", "north", "south"):
         mount(kubectl, template, tmp_path / name)
-    group = {"replicas": 1, "image": torch_image, "template": template}
+    group = {"replicas": 1, "device": "CPU", "image": torch_image, "template": template}
     training = {"epochs": 3, "batchSize": 8, "learningRate": 0.01, "optimizer": {"name": "Adam"}}
     spec = {
         "model": {"name": "image-classifier", "parameters": {"base": "/files/base"}},

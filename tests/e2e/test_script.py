@@ -46,7 +46,7 @@ def bucket(kubectl, cluster, tmp_path):
 def job(name, image, bucket):
     document = yaml.safe_load((EXAMPLE / "job.yaml").read_text(encoding="utf-8"))
     document["metadata"]["name"] = name
-    document["spec"]["clientGroups"][0] |= {"image": image, "gpus": 1, "args": ["--size", "16"]}
+    document["spec"]["clientGroups"][0] |= {"image": image, "gpus": 1, "device": "CPU", "args": ["--size", "16"]}
     document["spec"] |= {
         "rounds": ROUNDS,
         "privacy": {"secureAggregation": {"minParties": 3}},

@@ -60,10 +60,10 @@ def digest(cluster, home, name):
 
 
 def test_a_job_is_admitted_as_a_whole_when_another_is_suspended(cluster, home, tmp_path):
-    cluster.submit(home, queued(a_job("first", clients=1, group={"gpus": 2, **NEVER_STARTS})))
+    cluster.submit(home, queued(a_job("first", clients=1, group={"gpus": 2, "device": "CPU", **NEVER_STARTS})))
     until_workload(cluster, home, "first", "Admitted")
 
-    cluster.submit(home, queued(a_steered_job("second", tmp_path, evaluated=True, group={"gpus": 2})))
+    cluster.submit(home, queued(a_steered_job("second", tmp_path, evaluated=True, group={"gpus": 2, "device": "CPU"})))
 
     assert until_workload(cluster, home, "second", "QuotaReserved", "False") == [1, 2]
     cluster.until_reason(home, "second", "Unschedulable")
@@ -76,7 +76,7 @@ def test_a_job_is_admitted_as_a_whole_when_another_is_suspended(cluster, home, t
 
 
 def test_a_preempted_job_returns_with_the_digest_of_an_undisturbed_one(cluster, home, tmp_path):
-    low, high = (a_steered_job(name, tmp_path / name, group={"gpus": 2}) for name in ("low", "high"))
+    low, high = (a_steered_job(name, tmp_path / name, group={"gpus": 2, "device": "CPU"}) for name in ("low", "high"))
     hold(tmp_path / "low", 2)
     hold(tmp_path / "high", 2)
     cluster.submit(home, queued(low))
@@ -94,7 +94,7 @@ def test_a_preempted_job_returns_with_the_digest_of_an_undisturbed_one(cluster, 
 
 
 def test_a_waiting_job_can_be_suspended(cluster, home):
-    cluster.submit(home, queued(a_job("j", group={"gpus": 4})))
+    cluster.submit(home, queued(a_job("j", group={"gpus": 4, "device": "CPU"})))
     until_workload(cluster, home, "j", "QuotaReserved", "False")
     cluster.change(home, "j", suspend=True)
     cluster.until_phase(home, "j", "Suspended")
@@ -103,7 +103,7 @@ def test_a_waiting_job_can_be_suspended(cluster, home):
 
 def test_a_deleted_pod_is_replaced_in_its_group(cluster, home, tmp_path):
     hold(tmp_path, 2)
-    cluster.submit(home, queued(a_steered_job("j", tmp_path, group={"gpus": 2})))
+    cluster.submit(home, queued(a_steered_job("j", tmp_path, group={"gpus": 2, "device": "CPU"})))
     cluster.until(home, "j", lambda _: has_trained(tmp_path, 2), "round 2")
     deleted, kept = cluster.pod_names(home, "j", "client")
 
@@ -119,7 +119,9 @@ def test_a_deleted_pod_is_replaced_in_its_group(cluster, home, tmp_path):
 
 
 def test_pods_per_round_take_turns_in_a_quota_that_is_too_small_for_all(cluster, home, tmp_path):
-    cluster.submit(home, queued(a_steered_job("j", tmp_path, rounds=1, clientPods="PerRound", group={"gpus": 4})))
+    cluster.submit(
+        home, queued(a_steered_job("j", tmp_path, rounds=1, clientPods="PerRound", group={"gpus": 4, "device": "CPU"}))
+    )
     assert cluster.until_phase(home, "j", "Complete")["rounds"]["committed"] == 1
 
 

@@ -85,7 +85,11 @@ JOBS: tuple[JobBuilder, ...] = (
     a_job().having(evaluation={"modes": ["Clients"]}, serve={"replicas": 2}).objective().having(stop={"target": 0.9}),
     a_job().having(model={"name": "mlp", "initFrom": {"federatedJob": {"name": "before"}}}, serve={"replicas": 1}),
     a_job().clients(3, gpus=1).having(lateJoiners="Refuse", minClients=1, startupDeadlineSeconds=60),
-    a_job().clients(5, gpus=1).policy(clientsPerRound=2, minReports=1).having(clientPods="PerRound").evaluated(gpus=1),
+    a_job()
+    .clients(5, gpus=1, device="CPU")
+    .policy(clientsPerRound=2, minReports=1)
+    .having(clientPods="PerRound")
+    .evaluated(gpus=1),
     a_job().clients(4, backoffLimit=0).policy(overSelect=0).having(clientPods="PerRound", startupDeadlineSeconds=60),
     a_job()
     .policy(minReports=1)

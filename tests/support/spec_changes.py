@@ -14,6 +14,7 @@ OWN = {"name": "b", "replicas": 2, "trainer": "my.module:Trainer", "data": {"pat
 PARTITIONED = {"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 0.5}}
 ORIGIN = {"name": "mlp", "initFrom": {"federatedJob": {"name": "earlier", "checkpoint": "Round", "round": 3}}}
 OTHER_ORIGIN = {"name": "mlp", "initFrom": {"federatedJob": {"name": "earlier", "checkpoint": "Round", "round": 4}}}
+FAKE_GPUS = {"clientGroups": [{**GROUP, "device": "CPU"}]}
 SUSPENDED = {"suspend": True, "clientGroups": [GROUP]}
 
 
@@ -73,9 +74,9 @@ ALLOWED = (
     Change(after={"seed": 0, "roundPolicy": {"overSelect": 0}}),  # setting the default explicitly is not a change
     Change(before={"model": ORIGIN}, after={"model": ORIGIN, "suspend": True}),
     Change(before=SUSPENDED, after={"clientGroups": [{**GROUP, "image": "x", "gpus": 1, "template": {"spec": {}}}]}),
-    Change(before=SUSPENDED, after={"evaluation": {"gpus": 1, "template": {}}}),
+    Change(before=SUSPENDED, after={**FAKE_GPUS, "evaluation": {"gpus": 1, "template": {}}}),
     Change(before=SUSPENDED, after={"aggregator": {"template": {}}}),
-    Change(before=SUSPENDED, after={"suspend": False, "evaluation": {"gpus": 1}}),  # changed and resumed at once
+    Change(before=SUSPENDED, after={"suspend": False, **FAKE_GPUS}),  # changed and resumed at once
 )
 """Changes that are allowed."""
 
@@ -227,6 +228,7 @@ REFUSED = (
         refused="spec.evaluation.modes: cannot be changed (1 entries before, 0 entries now)",
     ),
     Change(
+        before=FAKE_GPUS,
         after={"evaluation": {"gpus": 1}},
         refused="spec.evaluation.gpus: cannot be changed unless the job is suspended (0 before, 1 now)",
     ),
@@ -244,7 +246,7 @@ REFUSED = (
     ),
     Change(
         after={"clientGroups": [{**GROUP, "device": "GPU"}]},
-        refused='spec.clientGroups[0].device: cannot be changed ("Auto" before, "GPU" now)',
+        refused='spec.clientGroups[0].device: cannot be changed unless the job is suspended ("Auto" before, "GPU" now)',
     ),
     Change(
         before={"clientGroups": [OWN]},

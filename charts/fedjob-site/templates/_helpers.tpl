@@ -103,7 +103,7 @@ securityContext:
 {{- end -}}
 {{- end -}}
 {{- $metadata := dict "labels" (default dict $training.podLabels) "annotations" (default dict $training.podAnnotations) -}}
-{{- toPrettyJson (dict
+{{- $pods := dict
   "image" (include "site.image" (list $training.image .))
   "agentImage" (include "site.image" (list .Values.agent.image .))
   "images" (default list .Values.allowedImages)
@@ -114,7 +114,15 @@ securityContext:
   "stateClaim" (include "site.stateClaim" .)
   "onlyFor" $claims.onlyFor
   "template" (dict "metadata" $metadata "spec" $spec)
-) -}}
+-}}
+{{- with $training.gpuResources -}}
+{{- $_ := set $pods "gpuResources" . -}}
+{{- end -}}
+{{- if and (eq (base $training.image.repository) "client-torch") (not $training.image.digest) -}}
+{{- $image := merge (dict "repository" (printf "%s-cpu" $training.image.repository)) $training.image -}}
+{{- $_ := set $pods "fakeGpuImage" (include "site.image" (list $image .)) -}}
+{{- end -}}
+{{- toPrettyJson $pods -}}
 {{- end -}}
 
 {{/* The arguments of the agent, as a JSON list. */}}

@@ -75,13 +75,16 @@ app.kubernetes.io/part-of: fedjob
 {{- $_ := set $jobs "clientTorchCpu" (dict "image" (include "fedjob.derivedImage" $cpu)) -}}
 {{- end -}}
 {{- $gpu := dig "gpu" dict $jobs -}}
-{{- $_ := unset $jobs "gpu" -}}
-{{- if $gpu.enabled -}}
+{{- $_ := set $jobs "gpu" (dict) -}}
+{{- if $gpu -}}
+{{- $_ := set $jobs.gpu "resources" (default dict $gpu.resources) -}}
+{{- end -}}
 {{- $cuda := dict "image" (dig "image" dict $gpu) "name" "client-cuda" "beside" $jobs.client.image "root" $ -}}
-{{- $_ := set $jobs "gpu" (dict "resources" (default dict $gpu.resources)) -}}
 {{- if or (dig "image" "repository" "" $gpu) (eq (base $jobs.client.image.repository) "client") -}}
 {{- $_ := set $jobs.gpu "image" (include "fedjob.derivedImage" $cuda) -}}
 {{- end -}}
+{{- if or $cpu.image.repository (eq (base (default "" $torch.repository)) "client-torch") -}}
+{{- $_ := set $jobs.gpu "fakeImage" (include "fedjob.derivedImage" $cpu) -}}
 {{- end -}}
 {{- $code := dig "code" dict $jobs -}}
 {{- $fetcher := dict "image" (dig "image" dict $code) "name" "code" "beside" $jobs.client.image "root" $ -}}

@@ -258,7 +258,7 @@ class Observations:
     def _learn_device(self, incarnation: str, answer: ClientInfo) -> None:
         """Take only the device from a client's second answer. Its number of examples must stay: weights rest on it."""
         if first := self._seen.infos.get(incarnation):
-            fields = ("backend", "device_problem", "idle_gpus", "is_backend_unknown")
+            fields = ("backend", "idle_gpus", "is_backend_unknown")
             info = first.model_copy(update={name: getattr(answer, name) for name in fields})
             self.update(infos={**self._seen.infos, incarnation: info}, rechecked=self._seen.rechecked | {incarnation})
 

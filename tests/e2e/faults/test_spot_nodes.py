@@ -71,7 +71,14 @@ def job(name, *, rounds, seconds):
         "volumeMounts": [{"name": "trainer", "mountPath": "/trainer"}],
     }
     template = {"spec": {"containers": [container], "volumes": [{"name": "trainer", "configMap": {"name": "trainer"}}]}}
-    group = {"name": "clients", "replicas": CLIENTS, "gpus": 1, "backoffLimit": 0, "trainer": "momentum:Momentum"}
+    group = {
+        "name": "clients",
+        "replicas": CLIENTS,
+        "gpus": 1,
+        "device": "CPU",
+        "backoffLimit": 0,
+        "trainer": "momentum:Momentum",
+    }
     return manifest(
         name,
         rounds=rounds,

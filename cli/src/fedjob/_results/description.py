@@ -144,12 +144,9 @@ def _warnings(job: FederatedJob, target: str) -> Iterator[str]:
         yield from tables.warnings
     for warning in status.warnings or ():
         yield warning.message
-    lasting = [warning.message for warning in status.warnings or () if warning.reason == Reason.GPU_UNUSED]
     if status.federation and status.federation.message:
         yield status.federation.message
     for reason, problem in _pod_problems(job):
-        if any(message.startswith(problem) for message in lasting):  # it was shown above
-            continue
         yield f"{problem.rstrip('.')}. {remedy_for(job, reason, problem, target)}"
 
 

@@ -66,7 +66,7 @@ _REMEDIES: Final = {
 _NO_FREE_GPU: Final = (
     "Wait for a free GPU; `fedjob doctor` shows how many the cluster has. If their nodes have a taint, add it to "
     "`template.spec.tolerations`. In a new job, `clientPods: PerRound` lets clients take turns on a few GPUs. To train "
-    "on the CPU, set `gpus: 0`; a job with `device: GPU` must be replaced by one without."
+    "on the CPU, set `gpus: 0` and `device: CPU`."
 )
 _REASON: Final = re.compile(rf"(?:{Reason.UNSCHEDULABLE}|{Reason.GPU_UNAVAILABLE}): ")
 _GPU_SHORTAGE: Final = re.compile(r"Insufficient |GPUs? (?:is|are) missing")

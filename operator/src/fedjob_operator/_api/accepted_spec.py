@@ -20,7 +20,8 @@ ALWAYS: Final = re.compile(
 )
 """Fields that may be changed at any time, within limits."""
 WHILE_SUSPENDED: Final = re.compile(
-    r"spec\.(?:clientGroups\[\d+\]\.(?:gpus|image|template)|evaluation\.(?:gpus|template)|aggregator\.template)"
+    r"spec\.(?:clientGroups\[\d+\]\.(?:device|gpus|image|template)|evaluation\.(?:gpus|template)"
+    r"|aggregator\.template)"
 )
 """Fields that describe pods, and may be changed before round 1, and while the job is suspended or finished."""
 _UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
@@ -38,7 +39,7 @@ def spec_record(spec: FederatedJobSpec) -> str:
 
 def pod_fields(spec: FederatedJobSpec) -> list[object]:
     """Return the values of the fields in `WHILE_SUSPENDED`, and the code."""
-    groups = [(group.gpus, group.image, group.template) for group in spec.client_groups]
+    groups = [(group.device, group.gpus, group.image, group.template) for group in spec.client_groups]
     return [*groups, spec.evaluation.gpus, spec.evaluation.template, spec.aggregator.template, spec.code]
 
 

@@ -7,6 +7,7 @@ from pydantic import Field, field_validator
 from fedjob_operator._api.common_metadata import CommonMetadata, refused_keys
 from fedjob_operator._api.types import ObjectName, Seconds, SecondsOrZero
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._runtime.gpu_pods import RESOURCES_PER_GPU
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, FreeForm, Message, Whole
 
 
@@ -30,7 +31,9 @@ class GpuSettings(Message):
 
     image: Annotated[str, Field(min_length=1)] | None = None
     """Their image if they need no PyTorch; ``None`` gives them that of `JobSettings.client_torch`."""
-    resources: FreeForm = Field(default={})
+    fake_image: Annotated[str, Field(min_length=1)] | None = None
+    """The image with PyTorch of jobs whose pods with GPUs all have ``device: CPU``."""
+    resources: FreeForm = Field(default=RESOURCES_PER_GPU)
     """``requests`` and ``limits`` for each GPU."""
 
 
@@ -72,8 +75,8 @@ class JobSettings(Message):
     """Clients of pretrained models, or whose code imports PyTorch; ``None`` gives them the image of `client`."""
     client_torch_cpu: ImageSettings | None = None
     """Those of these clients that get no GPU; ``None`` gives them the image of `client_torch`."""
-    gpu: GpuSettings | None = None
-    """Clients with GPUs; with ``None``, they differ from the others only in their GPUs."""
+    gpu: GpuSettings = GpuSettings()
+    """Clients with GPUs."""
     code: CodeSettings = CodeSettings()
     """Jobs with ``code.git`` or ``code.requirements``."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")

@@ -268,11 +268,12 @@ class ClientGroup(Message):
     the group. The workers then share each round's clients evenly. Immutable. Default: true for built-in models,
     unless the template has volumes or init containers, or the job ties clients to their pods."""
     device: Device = Device.AUTO
-    """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable. Default Auto."""
+    """Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. In a pod with GPUs, Auto means GPU,
+    and CPU is for fake ones. May be changed before round 1, or while suspended. Default Auto."""
     gpus: Annotated[int, Whole(0, 64)] = 0
-    """GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart's `jobs.gpu.enabled`, they also select the
-    image, the requests and the scratch space. In a federation: the GPUs at each site, which the sites approve. May be
-    changed before round 1, or while suspended. Default 0."""
+    """GPUs of each pod, as a limit of nvidia.com/gpu. They also select the image, the requests and the scratch space.
+    In a federation: the GPUs at each site, which the sites approve. May be changed before round 1, or while suspended.
+    Default 0."""
     backoff_limit: Annotated[int, Whole(0, 1000)] = 3
     """How often a client's failed pod is replaced before the client counts as lost. With clientPods PerRound, the limit
     applies each time that the client is selected. Pods that are ended by their node or by the cluster do not count, and

@@ -688,7 +688,9 @@ class Images(Answer):
     client_torch_cpu: Text | None = None
     """Default image of the clients that need PyTorch and get no GPU. If it is absent, they have that of clientTorch."""
     client_gpu: Text | None = Field(default=None, exclude_if=is_absent)
-    """Default image of the clients with GPUs. If it is absent, `gpus` changes neither images nor requests."""
+    """Default image of the clients with GPUs."""
+    client_fake_gpu: Text | None = None
+    """Default image of the clients that need PyTorch, if all pods with GPUs have device CPU."""
     aggregator: Text | None = None
     """Image of the aggregator."""
     code: Text | None = Field(default=None, exclude_if=is_absent)

@@ -40,6 +40,7 @@ from fedjob_protocol.config import (
     DataConfig,
     DataOverride,
     DataSpec,
+    Device,
     ModelConfig,
     Partition,
     PartitionConfig,
@@ -108,7 +109,7 @@ def client_config(
         clients=len(client_indices(job.status.layout)) if starts_script else None,
         startup_seconds=spec.startup_deadline_seconds if starts_script else None,
         has_origin=is_script(group.trainer) and spec.model.init_from is not None,
-        device=group.device,
+        device=Device.AUTO if is_evaluator and group.device is Device.GPU else group.device,  # it may have no GPU
         model_file=model_file,
         model_digest=model_digest,
         max_model_bytes=spec.model.max_bytes,

@@ -1,4 +1,4 @@
-"""Give the PyTorch image without CUDA to the pods that cannot get a GPU.
+"""Give the PyTorch image without CUDA to the pods that cannot get a GPU, or have ``device: CPU``.
 
 A pod is first built with the image that has CUDA, since only the merged templates show whether it gets a device. In
 doubt it keeps that image: a needless download costs less than a GPU that goes unused.
@@ -12,8 +12,7 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.common_metadata import ObjectMetadata
-from fedjob_operator._build.gpu_pods import has_gpus
-from fedjob_operator._build.names import CLIENT_CONTAINER
+from fedjob_operator._build.gpu_pods import client_container, gpu_devices
 from fedjob_operator._build.pod_parts import VISIBLE_GPUS
 from fedjob_operator._core.state.clients import client_group
 from fedjob_protocol.config import Device
@@ -30,26 +29,23 @@ def use_cpu_image(
     ``index`` is that of the client whose group the pod follows, and ``template`` the job's template for the pod.
     """
     images = job.status.images
-    if images is None or images.client_torch_cpu is None:
+    if images is None:
         return
-    container = _client_container(pod)
-    if not container or container.get("image") != images.client_torch:
+    devices = gpu_devices(job)
+    cpu_image = images.client_torch_cpu or (images.client_fake_gpu if devices == {Device.CPU} else None)
+    container = client_container(pod)
+    if cpu_image is None or container.get("image") != images.client_torch:
         return
     group = client_group(job, index)
-    is_in_template = any("image" in _client_container(source) for source in (settings.template, template))
+    is_in_template = any("image" in client_container(source) for source in (settings.template, template))
     if group.image or is_in_template:
         return
-    if job.spec.code and job.spec.code.requirements and has_gpus(job):  # their lock fits one image
+    if job.spec.code and job.spec.code.requirements and Device.GPU in devices:  # their lock fits one image
         return
-    if group.device is Device.GPU or settings.has_default_devices:
-        return
-    if not _may_get_gpu(ObjectMetadata.of_job(job, settings).added_to(pod)):
-        container["image"] = images.client_torch_cpu
-
-
-def _client_container(pod: object) -> Document:
-    containers = entries(as_object(as_object(pod).get("spec")).get("containers"))
-    return next((container for container in containers if container.get("name") == CLIENT_CONTAINER), {})
+    expects_gpu = group.device is Device.GPU or settings.has_default_devices
+    may_get_gpu = expects_gpu or _may_get_gpu(ObjectMetadata.of_job(job, settings).added_to(pod))
+    if group.device is Device.CPU or not may_get_gpu:
+        container["image"] = cpu_image
 
 
 def _may_get_gpu(pod: Document) -> bool:

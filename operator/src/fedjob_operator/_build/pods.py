@@ -63,13 +63,14 @@ from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.client_state import STATE_FOLDER
 from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
-from fedjob_operator._core.state.gpus import GPU_RESOURCE, gpu_limits, gpus_of
+from fedjob_operator._core.state.gpus import gpu_limits, gpus_of
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
 from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE, device_in_pod
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, gpus_variable
 from fedjob_protocol._user_code.settings import ConfigWithCode
 from fedjob_protocol.config import (
@@ -133,7 +134,7 @@ def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) 
         _check_gpus(section.gpus, section.template or {})
         body = _client(job, action, settings, section)
         template = section.template
-        gpu_variables = _gpu_variables(job, client_group(job, action.index), section)
+        gpu_variables = _gpu_variables(section)
         body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in gpu_variables.items()]
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
@@ -153,12 +154,10 @@ def _first_with_code(job: FederatedJob) -> CreatePod:
     return CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0)
 
 
-def _gpu_variables(job: FederatedJob, group: ClientGroup, section: ClientGroup | Evaluation) -> dict[str, str]:
+def _gpu_variables(section: ClientGroup | Evaluation) -> dict[str, str]:
     """Return the environment that tells a client its GPUs. Only it can count those of a claim."""
     count = section.gpus or gpus_of(section.template)
-    # The client in an image of the user's own may be too old to count.
-    can_count = group.image is None and job.status.images is not None and job.status.images.client_gpu is not None
-    if not count and can_count and claims_devices(section.template):
+    if not count and claims_devices(section.template):
         return {GPUS_VARIABLE: ALL_VISIBLE}
     return gpus_variable(count)
 
@@ -295,7 +294,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, section
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
     volumes += _initial_model_volumes(job, container) + _data_volumes(job, section, container)
     spec = _client_spec(job, action.index, container, volumes, settings)
-    return with_room_for_gpus(spec, job, gpus_in(section), settings)
+    return with_room_for_gpus(spec, client_group(job, action.index), gpus_in(section), settings)
 
 
 def _client_spec(
@@ -339,6 +338,7 @@ def _client_container(
         default_image = images.client_torch
     # The evaluator's index is 0, so it has the image of that client's group.
     group = client_group(job, config.index)
+    config = config.model_copy(update={"device": device_in_pod(config.device, gpus)})
     if code and not code.fallback:
         config = ConfigWithCode(**dict(config), needs_code=True)
     # There is no liveness probe: a trainer may hold the interpreter for minutes. The round's deadline handles clients

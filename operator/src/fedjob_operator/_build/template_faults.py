@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterator
 
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._build.limit_ranges import amount
 from fedjob_operator._build.merging import HANDLERS, PROBES
+from fedjob_protocol._runtime.quantities import amount
 
 
 def contradictions(spec: Document) -> Iterator[str]:

@@ -66,7 +66,7 @@ from fedjob_operator._core.lifecycle.upgrade import follow_upgrade
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
 from fedjob_operator._core.scheduling.giving_way import await_gpus, contending, with_trial
-from fedjob_operator._core.scheduling.gpu_use import device_rechecks
+from fedjob_operator._core.scheduling.gpu_use import device_rechecks, fail_without_gpus, with_gpu_failures
 from fedjob_operator._core.scheduling.leadership import appointments, lead
 from fedjob_operator._core.scheduling.pods import listening, plan_pods, replace_uncallable
 from fedjob_operator._core.scheduling.readiness import observe, observe_aggregators
@@ -222,7 +222,8 @@ def _decide_unfinished(context: Context) -> Step:
         return _deliver(context)
     if status.start_time is None and (waiting := _await_start(context)):
         return waiting
-    step = await_admission(context) or _train(with_admitted_members(context))
+    context = with_gpu_failures(context)
+    step = fail_without_gpus(context) or await_admission(context) or _train(with_admitted_members(context))
     return step.waking(finishing)
 
 

@@ -28,6 +28,7 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
+from fedjob_operator._validation.gpus import gpu_contradictions
 from fedjob_operator._validation.group_training import group_training_contradictions
 from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
@@ -38,7 +39,7 @@ from fedjob_operator._validation.stateless import stateless_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol.config import DataOverride, Device, Partition, PartitionScheme
+from fedjob_protocol.config import DataOverride, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 
 _ROUND_POLICY: Final = "spec.roundPolicy"
@@ -57,6 +58,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_client_count_problems(spec),
         *silence_contradictions(spec),
         *_group_problems(spec),
+        *gpu_contradictions(spec),
         *group_training_contradictions(spec),
         *script_contradictions(spec),
         *stateless_contradictions(spec),
@@ -201,8 +203,6 @@ def _group_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem(f"{path}.replicas", "missing; a group needs replicas, unless it is external")
         elif group.max_replicas is not None and group.replicas > group.max_replicas:
             yield Problem(f"{path}.maxReplicas", f"{group.max_replicas} is less than replicas ({group.replicas})")
-        if group.device is Device.CPU and group.gpus:
-            yield Problem(f"{path}.gpus", f"{group.gpus}, but device is CPU")
 
 
 def _external_group_problems(path: str, group: ClientGroup) -> Iterator[Problem]:

@@ -15,6 +15,7 @@ from fedjob_operator._api.types import EvaluationMode, dump
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol.aggregator_api import Weighting
+from fedjob_protocol.config import Device
 
 ONLY_FOR_SCRIPTS: Final = "is only for a script; set trainer to one, such as train.py, or remove it"
 NO_HOSTS: Final = "must be 1, since each client runs the script in a process of its own; remove it"
@@ -70,7 +71,7 @@ def evaluator_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     group = spec.client_groups[0]
     ranks = group.torchrun_processes or 0
     has_evaluator = EvaluationMode.EVALUATOR in evaluation_modes(spec)
-    if has_evaluator and group.gpus and spec.evaluation.gpus < ranks:
+    if has_evaluator and group.gpus and group.device is not Device.CPU and spec.evaluation.gpus < ranks:
         cause = f"{spec.evaluation.gpus}, but the evaluator runs the script of {group.name} with {ranks} processes"
         yield Problem("spec.evaluation.gpus", f"{cause}; set it to {ranks}, or set spec.evaluation.modes to [Clients]")
 

@@ -277,11 +277,11 @@ class Reason(StrEnum):
     )
     GPU_UNAVAILABLE = (
         "GpuUnavailable",
-        "A client that requested a GPU does not use it, or no node has a free GPU.",
+        "No node has a free GPU, or a client that holds or requires one computes on the CPU.",
         (
-            "If the pod has no node, wait for a free GPU, or see `fedjob doctor`. If the client has started, check its "
-            "driver, and use an image whose trainer uses GPUs. To train on the CPU, use `gpus: 0` in a job without "
-            "`device: GPU`. See the guide to GPUs."
+            "If the pod has no node, wait for a free GPU, or see `fedjob doctor`. If it has ended, check its driver "
+            "and its image. To train on the CPU, as with fake GPUs, set `device: CPU` in the client group; suspend a "
+            "job that has begun round 1 for that. See the guide to GPUs."
         ),
         Trait.ACTIONABLE | Trait.NO_ROOM | Trait.REPORTED,
     )
@@ -293,8 +293,8 @@ class Reason(StrEnum):
     )
     GPU_UNUSED = (
         "GpuUnused",
-        "A pod that requested GPUs computes on the CPU, or on only some of them; the message has the cause.",
-        "Use an image and a model that work on this GPU, or lower `gpus`. See the guide to GPUs.",
+        "A client computes on only some of its GPUs; the message has the cause.",
+        "Use a trainer that works on several GPUs, or lower `gpus`. See the guide to GPUs.",
     )
     QUOTA_EXCEEDED = (
         "QuotaExceeded",

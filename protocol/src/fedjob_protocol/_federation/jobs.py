@@ -56,6 +56,8 @@ class PodWait(StrEnum):
     IMAGE = "Image"
     START = "Start"
     """It takes long to start, or to load the job."""
+    GPU_UNUSED = "GpuUnused"
+    """The last one held a GPU and computed on the CPU, so it is replaced."""
 
 
 class Decision(Answer):

@@ -22,6 +22,7 @@ POD_WAITS: Final[Mapping[str, str]] = {
     PodWait.NODE: "its training pod waits for a node",
     PodWait.IMAGE: "its training pod waits for its image",
     PodWait.START: "its training pod is starting",
+    PodWait.GPU_UNUSED: "its training pod held a GPU but computed on the CPU, and is replaced",
     _OTHER_WAIT: "its training pod waits",
 }
 _AWAITED: Final[Mapping[Verdict, str]] = {

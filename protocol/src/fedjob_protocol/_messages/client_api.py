@@ -233,8 +233,6 @@ class ClientInfo(Answer):
     """For ``csv``: the columns of its file. Only a client that tells them gets tasks with an order."""
     meaning: Meaning | None = Field(default=None, exclude_if=is_absent)
     """The client's classes and base model, as far as they are known before its first step."""
-    device_problem: Line | None = Field(default=None, exclude_if=is_absent)
-    """The reason why the client trains on the CPU although ``device`` allows a GPU."""
     idle_gpus: Line | None = Field(default=None, exclude_if=is_absent)
     """If it leaves some of several requested GPUs idle: how many it uses, and the remedy."""
     is_backend_unknown: bool = Field(default=False, exclude_if=is_absent)

@@ -598,8 +598,9 @@ _ANY_TIME: Final = OutputGroup[JobAtSite](
         Output(
             name="`decision` and `join`, with a training pod",
             content=(
-                "While a job's pod is held up, the agent sends one of the words `Queue`, `Gpu`, `Node`, `Image` and "
-                "`Start`. If the pod's image lacks libraries that the job's code imports, the client names them."
+                "While a job's pod is held up, the agent sends one of the words `Queue`, `Gpu`, `Node`, `Image`, "
+                "`Start` and `GpuUnused`. If the pod's image lacks libraries that the job's code imports, the client "
+                "names them."
             ),
             limits=(
                 "The cluster's own messages stay at your site. The audit log has each word before it first leaves "

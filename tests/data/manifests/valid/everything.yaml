@@ -49,7 +49,7 @@ spec:
     replicas: 18
     maxReplicas: 30
     image: registry.example/clients/cnn:1
-    device: GPU
+    device: CPU
     gpus: 1
     backoffLimit: 0
     training: {localSteps: 40, batchSize: 64}
@@ -67,7 +67,7 @@ spec:
     maxReplicas: 4
     trainer: my_package.client:MyTrainer
     training: {epochs: 2}
-    device: CPU
+    device: GPU
   - name: outside
     external: {minClients: 2, members: [north, south], tokenSecretRef: {name: outside-token}}
   aggregator:

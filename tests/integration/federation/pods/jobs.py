@@ -98,6 +98,9 @@ def federation(folder, pods, *options, url=None, variables=None):
         yield heart
 
 
+FAKE_GPU = {"gpus": 1, "device": "CPU"}
+
+
 def job(kind, name, *, group=None, **spec):
     """Return the manifest of one of `KINDS`. By default, its group asks for a GPU."""
     if kind == "script":
@@ -105,7 +108,7 @@ def job(kind, name, *, group=None, **spec):
     else:
         spec = {"trainer": "momentum:Momentum"} | spec
     document = training(name, model={"name": "own"}, **spec)
-    document["spec"]["clientGroups"][0] |= {"gpus": 1} if group is None else group
+    document["spec"]["clientGroups"][0] |= FAKE_GPU if group is None else group
     return document
 
 

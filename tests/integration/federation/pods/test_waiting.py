@@ -4,7 +4,16 @@ import time
 
 import pytest
 
-from tests.integration.federation.pods.jobs import IMAGE, PODS, Gate, federation, job, outcome, wait_for_reason
+from tests.integration.federation.pods.jobs import (
+    FAKE_GPU,
+    IMAGE,
+    PODS,
+    Gate,
+    federation,
+    job,
+    outcome,
+    wait_for_reason,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -55,7 +64,7 @@ def test_a_job_with_an_image_names_each_reason_in_turn(tmp_path, in_processes):
         cluster.admits = False
         cluster.gpus = 0
         cluster.pulls = False
-        run = heart.approved(job("script", "reasons", group={"gpus": 1, "image": IMAGE}))
+        run = heart.approved(job("script", "reasons", group=FAKE_GPU | {"image": IMAGE}))
         assert_waits(heart, run, "waits in the site's queue")
         cluster.admits = True
         assert_waits(heart, run, "waits for a GPU")
@@ -82,3 +91,17 @@ def test_an_idle_pod_gives_its_gpu_to_a_waiting_job(heart, in_processes):
     assert outcome(heart, second) == in_processes["class"]
     assert north.most_gpus == 1
     heart.assert_nothing_is_left()
+
+
+def test_a_pod_that_holds_a_gpu_without_a_device_is_replaced_until_the_job_fails(tmp_path):
+    with federation(tmp_path, PODS) as heart:
+        run = heart.approved(job("class", "idle", group={"gpus": 1}, startupDeadlineSeconds=DEADLINE_SECONDS))
+        wait_for_reason(run, "north", "held a GPU but computed on the CPU")
+        assert "there is no device of a GPU" in heart.agents["north"].command("jobs", "-o", "json").stdout
+        run.wait_until(lambda: run.folder.status().phase == "Failed", "the failure")
+
+        status = run.folder.status()
+        assert (status.reason, status.rounds.committed) == ("GpuUnavailable", -1)
+        assert "device: CPU" in status.message
+        assert "device of a GPU" not in status.model_dump_json()  # the cause stays at the site
+        heart.assert_nothing_is_left()

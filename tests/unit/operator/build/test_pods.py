@@ -122,7 +122,8 @@ def test_resources_come_from_the_chart_and_gpus_are_added():
     assert container_of(build_pod(a_job(), CLIENT, settings))["resources"] == {"requests": {"cpu": "1"}}
     assert container_of(build_pod(a_job(), AGGREGATOR, settings))["resources"] == {}
     resources = container_of(build_pod(a_job(group={"gpus": 1}), CLIENT, settings))["resources"]
-    assert resources == {"requests": {"cpu": "1", "nvidia.com/gpu": "1"}, "limits": {"nvidia.com/gpu": "1"}}
+    gpu = {"nvidia.com/gpu": "1"}
+    assert resources == {"requests": {"cpu": "2", "memory": "8Gi", **gpu}, "limits": gpu}
 
 
 def test_the_image_sets_the_user_and_the_chart_sets_the_volume_owner():

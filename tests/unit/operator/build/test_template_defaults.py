@@ -6,8 +6,9 @@ import pytest
 
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._build.limit_ranges import amount, within
+from fedjob_operator._build.limit_ranges import within
 from fedjob_operator._build.pods import build_pod
+from fedjob_protocol._runtime.quantities import amount
 from tests.unit.operator.adapters.kube.fake_api import FakeApi, refused
 from tests.unit.operator.build.test_pods import AGGREGATOR, CLIENT, SETTINGS, a_job, container_of
 

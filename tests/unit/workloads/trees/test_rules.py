@@ -75,7 +75,7 @@ def test_a_trainer_and_a_strategy_of_the_user_keep_the_names_that_trees_have():
         (table({}, "trees", (), classWeights="Balanced") | {"privacy": None}, "data.parameters.classWeights", "remove"),
         ({"objective": {"metric": "auc", "mode": "Min"}}, "objective.mode", "to Max"),
         ({"objective": {"metric": "rmse", "mode": "Max"}}, "objective.mode", "to Min"),
-        ({"evaluation": {"gpus": 1}}, "evaluation.gpus", "remove it"),
+        ({"evaluation": {"gpus": 1}}, "evaluation.gpus", "remove gpus"),
         ({"roundPolicy": {"clientsPerRound": 1}}, "roundPolicy.clientsPerRound", "all clients"),
         (clients(3, maxReplicas=4), "clientGroups", "all clients"),
         ({"data": {"name": "csv", "path": "a.csv"}}, "clientGroups[0].data", "set spec.data.name to table"),

@@ -76,8 +76,6 @@ class TreeRules(WorkloadRules):
         for path, data in data_sections(spec).items():
             if data.parameters and data.parameters.get("classWeights"):
                 yield Problem(f"{path}.parameters.classWeights", f"{title} counts all rows alike; remove it")
-        if spec.evaluation.gpus:
-            yield Problem("spec.evaluation.gpus", f"{title} uses no GPU; remove it")
 
     @override
     def missing_classes_remedy(self, parameters: Mapping[str, Any], /) -> str | None:

@@ -43,6 +43,7 @@ LINKS: Final[dict[type[Any], str]] = {
     SoftmaxRegression: "softmax",
 }
 """Models that have kernels."""
+_USE_CPU: Final = "remove gpus, or set device: CPU"
 
 
 TrainOnGpu: TypeAlias = Callable[[Params, TrainConfig, Validate | None], tuple[Params, Metrics]]
@@ -88,26 +89,14 @@ def simple_backend(device: Device) -> Literal["cpu", "gpu"]:
 
 def simple_problem(device: Device) -> str | None:
     """Return why simple trainings cannot use a GPU; raise it as `GpuUnavailableError` if one is required."""
-    problem = expected_problem(LinearRegression())
+    try:
+        check_gpu()
+        problem = _kernel_problem()
+    except GpuUnavailableError as error:
+        problem = str(error)
     if problem and device is Device.GPU:
         raise GpuUnavailableError(problem)
     return problem
-
-
-def expected_problem(model: Model | None) -> str | None:
-    """Return why a model cannot train on a GPU, as far as that shows without data; ``None`` is a custom trainer's."""
-    try:
-        if isinstance(model, NETWORKS):
-            check_gpu_for_networks()
-        elif model is not None:
-            _link_of(model)  # raises if the model has no kernel
-            check_gpu()
-            return _kernel_problem()
-        elif not is_simulated():
-            ask_driver()
-    except (GpuUnavailableError, SettingsError) as error:
-        return _cause(error)
-    return None
 
 
 @cache
@@ -166,12 +155,12 @@ def checked_gpu_training(model: Model, train: Split, classes: int | None) -> Tra
 
 def _cause(error: Exception) -> str:
     """Return a message without the words that are about ``device: GPU``."""
-    return str(error).removeprefix("device is GPU, but ").removesuffix(": use Auto or CPU")
+    return str(error).removeprefix("device is GPU, but ").removesuffix(f": {_USE_CPU}")
 
 
 def _link_of(model: Model) -> str:
     if type(model) not in LINKS:
-        raise SettingsError(f"device is GPU, but the model {type(model).__name__} runs on the CPU only")
+        raise SettingsError(f"device is GPU, but the model {type(model).__name__} runs on the CPU only: {_USE_CPU}")
     return LINKS[type(model)]
 
 

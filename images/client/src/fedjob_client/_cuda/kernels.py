@@ -92,7 +92,7 @@ def shape_of(features: int, classes: int, *, threads: int | None = None) -> Shap
     if classes > MAX_CLASSES:
         raise SettingsError(
             f"device is GPU, but the kernels support at most {MAX_CLASSES} classes, and the data have {classes}: "
-            "use Auto or CPU"
+            "remove gpus, or set device: CPU"
         )
     if threads is None and is_simulated():
         threads = SIMULATED_THREADS

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
-from fedjob_client._pods.conversation import Call, Conversation
+from fedjob_client._pods.conversation import TICK_SECONDS, Call, Conversation
 from fedjob_client._pods.failures import crash_error, error_of, invalid_answer
 from fedjob_client._pods.launcher import Ending, Launcher
 from fedjob_client._pods.link import FrameError, LinkError
@@ -21,7 +21,8 @@ from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_wait import MemberWait, is_room_wanted, store_wait
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client.errors import Cancelled, RefusedError
+from fedjob_client.errors import Cancelled, GpuUnavailableError, RefusedError
+from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.jobs import JobFile, PodWait
 
 MAX_CRASHES: Final = 3
@@ -31,6 +32,8 @@ LONGEST_LOAD_SECONDS: Final = 900.0
 """After this time, loading no longer counts as waiting, so that the job's deadlines end a trainer that hangs."""
 YIELD_SECONDS: Final = 15.0
 """A pod that was idle for so long gives way to a waiting job. Or two jobs could each hold one of two sites for ever."""
+GPU_PAUSE_SECONDS: Final = 20.0
+"""The pause before a pod that has computed on the CPU is replaced. The job learns of that in this time."""
 _LOADING: Final = "it loads the job's code and data, without a network; `kubectl logs` of the pod shows how far it is"
 
 Result = TypeVar("Result")
@@ -70,6 +73,7 @@ class TrainingPod:
 
         def ask(conversation: Conversation) -> tuple[Outcome, memoryview]:
             outcome, payload = conversation.step(request, model, call)
+            self._check_gpu_use(outcome)
             self.facts = outcome.facts or self.facts
             return outcome, payload
 
@@ -121,6 +125,10 @@ class TrainingPod:
                 crashes += ending is not Ending.REMOVED
                 if crashes >= MAX_CRASHES:
                     raise crash_error(ending, crashes) from None
+            except GpuUnavailableError as error:
+                _log.error("the training pod holds a GPU that it does not use, and is replaced: %s", error)
+                self._end()
+                self._pause(call, MemberWait(cause=PodWait.GPU_UNUSED, detail=str(error)))
             except FrameError as error:
                 self._end()
                 raise invalid_answer(error) from None
@@ -140,6 +148,7 @@ class TrainingPod:
         self._loading_since = time.monotonic()
         self._conversation = conversation = Conversation(link, state, self._tick)
         outcome = conversation.load(request, self._archive(), call)
+        self._check_gpu_use(outcome)
         self._check(outcome)
         if outcome.facts is None:
             raise FrameError("it has loaded the job without describing its trainer")
@@ -149,6 +158,19 @@ class TrainingPod:
         call.progress.epoch = 0
         _log.info("the training pod is ready after %.1f s", time.monotonic() - self._started_at)
         return conversation
+
+    def _check_gpu_use(self, outcome: Outcome) -> None:
+        """Raise `GpuUnavailableError` if the pod cannot use the GPU that it holds. Another node may be better."""
+        failure = outcome.failure
+        if failure and failure.reason == Reason.GPU_UNAVAILABLE and self._mandate.analysis.gpus:
+            raise GpuUnavailableError(failure.message)
+
+    def _pause(self, call: Call, wait: MemberWait) -> None:
+        self._loading_since = None
+        ends_at = time.monotonic() + GPU_PAUSE_SECONDS
+        while time.monotonic() < ends_at:
+            self._watch(call, wait)
+            time.sleep(TICK_SECONDS)
 
     def _archive(self) -> bytes:
         if self._mandate.analysis.code is None:

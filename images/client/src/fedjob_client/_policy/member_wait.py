@@ -16,6 +16,7 @@ _AWAITED: Final = {
     PodWait.NODE: "waits for a node",
     PodWait.IMAGE: "waits for its image",
     PodWait.START: "is still starting",
+    PodWait.GPU_UNUSED: "held a GPU but computed on the CPU, and is replaced",
 }
 
 

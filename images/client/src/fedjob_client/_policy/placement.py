@@ -18,7 +18,7 @@ from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.bases import matching_base
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.config import ClientConfig, Device
 
 _DOWNLOADED: Final = ("mnist", "cifar10")
 """The built-in data sets that fetch their files unless the policy has a path."""
@@ -62,6 +62,8 @@ def place(settings: PodSettings | None, policy: SitePolicy, scope: JobScope) -> 
     if _has_remote_base(policy, scope.config) and not settings.waives_isolation:
         remedy = "ask the site to mount a copy, and to list it as {NAME: FOLDER}"
         raise RefusedError(f"bases: the site's training pods cannot download the pretrained model; {remedy}")
+    if scope.gpus and scope.config.device is Device.CPU:
+        return settings.model_copy(update={"image": settings.fake_gpu_image or settings.image, "gpu_resources": {}})
     return settings
 
 

@@ -12,6 +12,7 @@ from pydantic import Field, ValidationError
 
 from fedjob_client._datasets.parameters import describe
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._runtime.gpu_pods import RESOURCES_PER_GPU
 from fedjob_protocol.wire import FreeForm, Message
 
 PODS_VARIABLE: Final = "FEDJOB_PODS"
@@ -22,10 +23,14 @@ class PodSettings(Message):
 
     image: str
     """The image for jobs that name none."""
+    fake_gpu_image: str | None = None
+    """That for jobs with ``gpus`` and ``device: CPU``; by default `image`."""
     images: tuple[str, ...] = ()
     """The images that jobs may name: a repository, one digest of it, or a prefix that ends with ``/``."""
     max_gpus: int = Field(default=0, ge=0)
     """The most GPUs of all pods together."""
+    gpu_resources: FreeForm = Field(default=RESOURCES_PER_GPU)
+    """``requests`` and ``limits`` for each GPU of a pod."""
     idle_seconds: float | None = Field(default=None, ge=0)
     """The time without work after which a pod is deleted until the site's next turn; ``None`` keeps it."""
     template: FreeForm = Field(default={})

@@ -12,7 +12,7 @@ from typing import Any, Final
 from fedjob_client._host.answers import Answers
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._program.backend import gpu_use, job_placement
+from fedjob_client._program.backend import gpu_use, job_backend
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.steps import Steps
 from fedjob_client._secure.job import party_of
@@ -24,7 +24,6 @@ from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import ClientCount, CountRequest
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.wire import MAX_MESSAGE
 
 COUNTING_SECONDS: Final = 0.02
 """The time for which one call in the trainers' thread goes on counting for further clients."""
@@ -106,9 +105,4 @@ def _info(job: Loaded) -> ClientInfo:
 
 
 def _device(job: Loaded) -> dict[str, object]:
-    backend, problem = job_placement(job.config, job.trainer)
-    return {
-        "backend": backend,
-        "device_problem": problem[:MAX_MESSAGE] if problem else None,
-        **gpu_use(job.config, job.trainer),
-    }
+    return {"backend": job_backend(job.config, job.trainer), **gpu_use(job.config, job.trainer)}

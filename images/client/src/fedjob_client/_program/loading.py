@@ -12,7 +12,7 @@ from typing_extensions import override
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.model_signature import MeaningTracker
-from fedjob_client._program.backend import job_placement
+from fedjob_client._program.backend import job_backend
 from fedjob_client._program.strict import guard_rows
 from fedjob_client._tables.strict.history import RowHistory
 from fedjob_client._tables.trainer import TableTrainer
@@ -50,7 +50,7 @@ class JobLoader(TrainerLoader):
         folder = self._settings.state_dir
         guard_rows(site, config, context, trainer, folder, is_trial=False, make_history=self._make_history)
         if isinstance(trainer, TableTrainer):
-            job_placement(config, trainer)  # tries the GPU, which takes too long for the first request
+            job_backend(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer
 
     @override

@@ -26,6 +26,7 @@ from fedjob_client._tasks.training import open_ledgers
 from fedjob_client._training.personal import Store
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory
+from fedjob_protocol._runtime.gpu_pods import device_in_pod
 from fedjob_protocol.config import ClientConfig, DataConfig
 
 
@@ -58,8 +59,9 @@ def _request(config: ClientConfig, settings: Settings) -> Load:
     mandate = mandate_of(settings.site)
     assert mandate is not None
     offer = offer_of(config.data)
+    device = device_in_pod(config.device, mandate.analysis.gpus or 0)
     return Load(
-        config=config.model_copy(update={"data": config.data.model_copy(update={"parameters": {}})}),
+        config=config.model_copy(update={"data": config.data.model_copy(update={"parameters": {}}), "device": device}),
         parameters=yaml.safe_dump(dict(config.data.parameters), sort_keys=False),
         offer=None if isinstance(offer, ExampleOffer) else offer,
         example_offer=offer if isinstance(offer, ExampleOffer) else None,

@@ -13,7 +13,8 @@ from starlette.background import BackgroundTask
 from starlette.requests import Request
 from starlette.responses import Response
 
-from fedjob_client._program.backend import Placement, gpu_use, job_placement, lab_placement
+from fedjob_client._cuda.choice import simple_backend
+from fedjob_client._program.backend import gpu_use, job_backend
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.service import Service
 from fedjob_client._secure.rosters import needed_peers
@@ -39,7 +40,6 @@ from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.config import ClientConfig, Role
-from fedjob_protocol.wire import MAX_MESSAGE
 
 job_router = APIRouter(tags=["job"])
 
@@ -102,27 +102,22 @@ def _info_of(service: Service) -> ClientInfo:
     if is_replacing_trainer and service.last_info is not None:
         return service.last_info
     config = None if loaded is None else loaded.config
-    backend, problem = _placement(service)
     data = {} if loaded is None else data_info(loaded)
     if service.guard and service.guard.pending_rows.writes:
         # The site has not yet recorded this job's rows, so nothing stops another job on nearly the same rows. Their
         # two counts could reveal one patient.
         data["examples"] = None
-    # A member keeps these details to itself: they describe the site's machine, and may quote an exception.
-    tells_device_details = not service.is_outside
-    gpu_fields = {}
-    if tells_device_details and loaded is not None:
-        gpu_fields = gpu_use(loaded.config, loaded.trainer)
+    # A member keeps these details to itself: they describe the site's machine.
+    gpu_fields = {} if service.is_outside or loaded is None else gpu_use(loaded.config, loaded.trainer)
     service.last_info = ClientInfo(
         job_uid=config.job_uid if config else None,
         role=config.role if config else Role.TRAINER,
         index=config.index if config else index,
         name=config.name if config else f"client-{index}",
-        backend=backend,
+        backend=backend_of(service),
         identity=service.handshake.job.party.identity.public if service.handshake else None,
         has_pulse=service.pulse is not None,
         needed_peers=needed_peers(service.settings.site.require.secure_aggregation),
-        device_problem=problem[:MAX_MESSAGE] if problem and tells_device_details else None,
         **gpu_fields,
         **data,
     )
@@ -184,16 +179,10 @@ def service_of(request: Request) -> Service:
 
 def backend_of(service: Service) -> Literal["cpu", "gpu"]:
     """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
-    backend, _ = _placement(service)
-    return backend
-
-
-def _placement(service: Service) -> Placement:
-    """Return the device, and the reason if it is the CPU although a GPU is allowed."""
     if service.host is not None:
-        return service.host.info.backend, service.host.info.device_problem
+        return service.host.info.backend
     if service.loaded is None:
-        return lab_placement(service.settings.device)
+        return simple_backend(service.settings.device)
     if service.pod is not None:
-        return service.pod.facts.backend, None
-    return job_placement(service.loaded.config, service.loaded.trainer)
+        return service.pod.facts.backend
+    return job_backend(service.loaded.config, service.loaded.trainer)

@@ -17,7 +17,6 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_client._gpu import cuda_available
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._reproducibility import nondeterminism
@@ -184,18 +183,16 @@ class ScriptTrainer(Stateful):
         return self.ready.class_to_idx
 
     @property
-    def backend(self) -> str:
-        """The device of the script's model: ``cpu`` or ``gpu``."""
-        return "gpu" if self.observed.is_on_gpu else "cpu"
+    def backend(self) -> str | None:
+        """The device of the script's model: ``cpu`` or ``gpu``; ``None`` if the script may still use a GPU."""
+        if self.observed.is_on_gpu:
+            return "gpu"
+        return "cpu" if self.observed.gpu_problem else None
 
     @property
-    def device_problem(self) -> str:
+    def device_problem(self) -> str | None:
         """The reason, if `backend` is the CPU."""
-        if self.observed.gpu_problem:
-            return self.observed.gpu_problem
-        if cuda_available():
-            return "the script leaves its model on the CPU; move it to script.context().device"
-        return "the script finds no GPU with a driver"
+        return self.observed.gpu_problem
 
     def describe_tensors(self) -> ModelDescription | None:
         """Describe the job's model."""

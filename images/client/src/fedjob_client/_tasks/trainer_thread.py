@@ -18,6 +18,7 @@ from fedjob_client.errors import (
     ClientError,
     GpuAssertError,
     GpuFailedError,
+    GpuUnavailableError,
     end_of_traceback,
     explained,
     one_line,
@@ -28,6 +29,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._runtime.full_volumes import with_full_volume
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, leave_termination
+from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
 
 Result = TypeVar("Result")
 
@@ -83,6 +85,11 @@ class Worker:
         except GpuFailedError as error:
             _log.error("%s failed", what, exc_info=error)
             _exit_without_gpu(error)
+        except GpuUnavailableError as error:
+            failure = self._failure(error, what)
+            if TERMINATION_LOG_VARIABLE in os.environ:  # the operator replaces it; a site's member does so itself
+                _exit_without_gpu(error)
+            return failure
         except Cancelled as error:
             _log.info("%s: %s", what, error)
             return TrainerFailed(reason=Reason.TRAINER_ERROR, message=one_line(error))
@@ -108,7 +115,7 @@ class Worker:
             future.cancel()
 
 
-def _exit_without_gpu(error: GpuFailedError) -> NoReturn:
+def _exit_without_gpu(error: ClientError) -> NoReturn:
     """End a process that cannot use its GPU any more. A new one gets the same task again."""
     leave_termination(os.environ, error.reason, str(error))  # tells the operator why the pod ends
     exit_now(EXIT_FATAL)

@@ -25,6 +25,7 @@ from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import watching_globals
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
+from fedjob_client._tasks.gpu_check import check_gpu_use
 from fedjob_client._tasks.training_checks import check_training, check_training_of_table
 from fedjob_client._training.encoding import EncodedUpdate, without_weights
 from fedjob_client._training.model_files import LoadedModel
@@ -74,6 +75,7 @@ def check_support(job: Loaded) -> Differential | None:
     """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
     settings = _checked_settings(job)
     check_training(job)
+    check_gpu_use(job.config.device, job.trainer)
     if job.config.traits.needs_sgd and job.config.trainer and not is_script(job.config.trainer):
         _check_steps_visible(load_trainer(job.config.trainer, job.config.trainer_path))
     # The trainer of a table exists only after the survey.
@@ -104,6 +106,7 @@ def train_for(
     """Train for a round, and return the finished update. In a private job, its report tells nothing of the data."""
     quantized_names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
+    check_gpu_use(job.config.device, trainer)
     complete = completion(job, base, round_number, task.config, quantized_names, meaning)
     return complete(update)
 

@@ -26,7 +26,7 @@ from fedjob_client.script._watch.passes import PassWatch
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
 from fedjob_client.torch._determinism import reproducible
-from fedjob_client.torch._device import choose_device
+from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps
 from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._frozen import has_personal_output, is_of_layer, sketch_of
 from fedjob_client.torch._internals import Feature, require
@@ -97,6 +97,7 @@ class ModuleModel:
         self._evaluations = EvaluationWatch(module, self._tensors(), census)
         self._copies = CopyWatch(self._tensors(), census, sharing.independent) if launch.has_origin else None
         self._sharing = sharing
+        self._stepped_on: set[str] = set()
         if launch.context.device is Device.GPU and self.device() == "cpu":
             choose_device(Device.GPU)  # raises if the script has fallen back to the CPU for lack of one
         if (launch.ranks or 1) > 2:
@@ -137,8 +138,12 @@ class ModuleModel:
         return next((name for name in names if name not in ("cpu", "meta")), "cpu")
 
     def gpu_problem(self) -> str | None:
-        """Return why PyTorch cannot use a GPU, if that is known."""
-        return gpu_problem(self._launch.context.device) if self.device() == "cpu" else None
+        """Return why the model trains on the CPU, if that is known. A framework may move it there only afterwards."""
+        problem = gpu_problem(self._launch.context.device) if self.device() == "cpu" else None
+        # A frozen part, which is not shared, may be all that needs the GPU.
+        if problem is None and self._stepped_on - {ELSEWHERE} == {"cpu"} and not torch.cuda.memory_allocated():
+            return "the script trains its model on the CPU; move it to script.context().device"
+        return problem
 
     def halves(self) -> dict[str, str]:
         """Return the tensors in 16 bits."""
@@ -189,6 +194,7 @@ class ModuleModel:
             ExitStack() as copies,
         ):
             watch.enter_context(self.carried.watching_steps())
+            self._stepped_on = watch.enter_context(devices_of_steps(self._module))
             watch.enter_context(self._passes.watching(tensors, params, self.carried.notes))
             if self._copies and config.round == 1:
                 copies.enter_context(self._copies.watching(tensors))

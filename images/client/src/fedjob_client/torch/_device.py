@@ -61,7 +61,7 @@ def choose_device(device: Device, slot: Callable[[], int | None] = lambda: None)
         check_torch_gpu(chosen)
     except GpuUnavailableError as error:
         if device is Device.GPU:
-            raise GpuUnavailableError(f"device is GPU, but PyTorch finds none: {error}; or use Auto or CPU") from error
+            raise GpuUnavailableError(f"device is GPU, but PyTorch finds none: {error}") from error
         _log.log(logging.WARNING if cuda_available() else logging.INFO, "device: Auto: computing on the CPU: %s", error)
         return torch.device("cpu"), str(error)
     if count == 1 or chosen.index is not None:

@@ -74,8 +74,8 @@ def changes(after: FederatedJobStatus, before: FederatedJobStatus) -> tuple[Chan
         reportable.append(_new_attempt(after, now, then))
     gpus = after.condition(ConditionType.GPUS_USED)
     gpus_before = before.condition(ConditionType.GPUS_USED)
-    were_gpus_unused = gpus_before is not None and gpus_before.reason == Reason.GPU_UNUSED
-    if gpus and gpus.reason == Reason.GPU_UNUSED and not were_gpus_unused:
+    is_known = gpus is not None and gpus_before is not None and gpus_before.reason == gpus.reason
+    if gpus and not after.holds(ConditionType.GPUS_USED) and not is_known:
         reportable.append(Change(reason=gpus.reason, message=gpus.message, is_warning=True))
     for kind in (EDIT_IGNORED, SCHEDULE_CHANGED):
         warning = warning_of(after, kind)

@@ -251,9 +251,7 @@ def _spec_problems(context: Context) -> list[Problem]:
     if problems := [*_dropped_privacy(context), *spec_problems(spec)]:
         return problems
     if context.platform.has_containers:
-        images = as_accepted(context.job, context.platform).status.images
-        expects_gpus_to_train = images is not None and images.client_gpu is not None
-        return [*unsupported_on_cluster(spec), *(evaluator_problems(spec) if expects_gpus_to_train else ())]
+        return [*unsupported_on_cluster(spec), *evaluator_problems(spec)]
     if needs_hub(context.job):  # `fedjob run` has checked the other rules, but these need the list of sites
         problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
     return [*problems, *training_problems(spec), *privacy_problems(spec)]

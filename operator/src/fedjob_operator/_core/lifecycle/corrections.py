@@ -1,4 +1,4 @@
-"""Start a job's pods anew after its code, an ``image``, ``gpus`` or a ``template`` was corrected before round 1.
+"""Start a job's pods anew after its code, ``image``, ``gpus``, ``device`` or ``template`` was corrected before round 1.
 
 The status counts such corrections, and each pod has the count at its creation as a label. So a pod whose creation was
 still under way during the edit is replaced too. As after a suspension, earlier failures of pods no longer count.
@@ -19,7 +19,7 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodPhase
 from fedjob_protocol._codes.reasons import Reason
 
-_MESSAGE: Final = "the pods are replaced, since their code, image, GPUs or template were changed"
+_MESSAGE: Final = "the pods are replaced, since their code, image, GPUs, device or template were changed"
 
 
 def with_correction(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:

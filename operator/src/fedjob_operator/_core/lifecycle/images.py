@@ -18,8 +18,9 @@ def images_of(spec: FederatedJobSpec, defaults: Images, settings: JobSettings) -
     if needs_torch and settings.client_torch:
         update["client_torch"] = settings.client_torch.image
         update["client_torch_cpu"] = settings.client_torch_cpu.image if settings.client_torch_cpu else None
-    if settings.gpu:  # also without GPUs, which an edit may add
-        update["client_gpu"] = _gpu_image(spec, settings, needs_torch=needs_torch) or defaults.client
+        update["client_fake_gpu"] = settings.gpu.fake_image
+    # Also without GPUs, which an edit may add.
+    update["client_gpu"] = _gpu_image(spec, settings, needs_torch=needs_torch) or defaults.client
     if needs_preparation(code):
         update["code"] = settings.code.image
     return defaults.model_copy(update=update)
@@ -27,7 +28,6 @@ def images_of(spec: FederatedJobSpec, defaults: Images, settings: JobSettings) -
 
 def _gpu_image(spec: FederatedJobSpec, settings: JobSettings, *, needs_torch: bool) -> str | None:
     """Return the smallest image in which the job can use a GPU; ``None`` if there is none."""
-    assert settings.gpu is not None
     library = built_in_model(spec).gpu_library
     with_torch = settings.client_torch.image if settings.client_torch else None
     if needs_torch or library == "torch":

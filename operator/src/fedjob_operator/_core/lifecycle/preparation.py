@@ -74,7 +74,7 @@ def _is_final(context: Context, known: CodeStatus) -> bool:
 def _inputs_digest(job: FederatedJob) -> str:
     """Return the digest of all that the preparing pod is built from."""
     spec = job.spec
-    fields = {"name", "trainer", "image", "gpus", "template"}
+    fields = {"name", "trainer", "image", "device", "gpus", "template"}
     groups = [group.model_dump(include=fields) for group in groups_with_code(spec)]
     parts = [dump(part) if part else None for part in (spec.code, job.status.images)]
     return digest_of("code", parts, groups or spec.aggregator.template)

@@ -20,7 +20,7 @@ from fedjob_operator._core.state.conditions import (
     with_counts,
 )
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.gpus import clients_on_cpu, count_gpus, missing_gpus
+from fedjob_operator._core.state.gpus import count_gpus, missing_gpus
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
@@ -78,8 +78,6 @@ def _clients_condition(context: Context, status: FederatedJobStatus) -> tuple[bo
     if contested:
         names = client_titles(context.job, contested)
         return True, Reason.TOKEN_SHARED, f"{counted}; two programs used the token of {names}; the newer one takes part"
-    if cpu_message := clients_on_cpu(context):
-        return True, Reason.GPU_UNAVAILABLE, f"{counted}; {cpu_message}"
     causes = (problem.reason for (role, _), problem in pods.not_ready.items() if role is PodRole.CLIENT)
     if context.platform.has_containers and any(causes):
         counted = f"{counted}; {missing_clients(context)}"

@@ -31,9 +31,9 @@ from fedjob_operator._api.status import (
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import ReadState
-from fedjob_operator._core.state.clients import has_external, pod_name, pod_title
+from fedjob_operator._core.state.clients import client_group, has_external, pod_name, pod_title
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.gpus import count_gpus
+from fedjob_operator._core.state.gpus import count_gpus, gpus_text
 from fedjob_operator._core.state.inventory import ORDINARY, TO_BE_REPLACED, UNREACHABLE_AFTER, refusal_of
 from fedjob_operator._core.state.observed import (
     END_OF_TIME,
@@ -48,6 +48,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
 from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._federation.obstacles import POD_WAITS, pod_obstacle
+from fedjob_protocol.config import Device
 
 TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
 """Phases that a job leaves only if it is asked to go on."""
@@ -174,18 +175,18 @@ def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatu
     """Return the status with its derived fields: phase, reason, message and summary."""
     phase = derive_phase(status)
     condition = _decisive_condition(status, phase)
-    gpus = status.gpus
     summary = Summary(
         rounds=rounds_text(job.spec, max(status.rounds.committed, 0), status.rounds.total),
         clients=f"{status.clients.ready}/{status.clients.desired}",
         metric=_metric_text(job, status),
-        gpus=f"{gpus.held}/{gpus.requested}" if gpus and gpus.requested else "",
+        gpus=gpus_text(job, status),
         waiting=_waiting_text(status) or None,
         warnings=shortened(list(dict.fromkeys(warning.reason for warning in all_warnings(status))), 4) or None,
     )
     message = None
     if condition:
         message = _with_silence(status, _with_pod_waits(status, _message(job, status, phase, condition)))
+        message = _with_gpu_use(status, phase, message)
     update = {
         "phase": phase,
         "reason": condition.reason if condition else None,
@@ -258,9 +259,6 @@ def _message(job: FederatedJob, status: FederatedJobStatus, phase: Phase, condit
         is_already_shown = clients is condition
         if clients and clients.reason in warnings and not is_already_shown:
             return f"{condition.message}; {clients.message}"
-        gpu_use = status.condition(ConditionType.GPUS_USED)
-        if gpu_use and gpu_use.reason == Reason.GPU_UNUSED:
-            return f"{condition.message}; {gpu_use.message}"[:MAX_MESSAGE]
     lacks_clients = phase is Phase.WAITING_FOR_CLIENTS and condition.reason not in BEFORE_PODS
     if lacks_clients and (remedy := quorum_remedy(job, status.clients.ready)):
         room = MAX_MESSAGE - len(remedy) - len("; ")
@@ -274,6 +272,14 @@ def _with_pod_waits(status: FederatedJobStatus, message: str) -> str:
     waits = {site.name: pod_obstacle(word) for site in sites if (word := site.waits_for or "") in POD_WAITS}
     lines = [f"{name}: {wording}" for name, wording in waits.items() if wording not in message]
     return f"{message}; {shortened(lines, 3, separator='; ')}"[:MAX_MESSAGE] if lines else message
+
+
+def _with_gpu_use(status: FederatedJobStatus, phase: Phase, message: str) -> str:
+    """Add the parts of an unmet condition GpusUsed that the message of a job with pods lacks."""
+    gpu_use = status.condition(ConditionType.GPUS_USED)
+    if gpu_use is None or status.holds(ConditionType.GPUS_USED) or phase in TERMINAL | _STOPPED or training_end(status):
+        return message
+    return "; ".join([message, *(part for part in gpu_use.message.split("; ") if part not in message)])[:MAX_MESSAGE]
 
 
 def _with_silence(status: FederatedJobStatus, message: str) -> str:
@@ -386,6 +392,10 @@ def missing_clients(context: Context) -> str:
 
     lines = [f"{pod_title(context.job, index)}: {problems[index].message}" for index in sorted(problems, key=rank)]
     parts = [shortened(lines, most=3, separator="; ")]
+    unfit = (Reason.IMAGE_PULL_FAILED, Reason.UNSCHEDULABLE)  # for the image and the requests of real GPUs
+    groups = (client_group(context.job, index) for index, problem in problems.items() if problem.reason in unfit)
+    if any(group.gpus and group.device is not Device.CPU for group in groups):
+        parts.append("if the GPUs are fake, set device: CPU in the client group")
     if until is not None:
         when = "a lost client is replaced" if until == END_OF_TIME else f"{until:%Y-%m-%dT%H:%M:%SZ}"
         parts.append(f"the pods of the others are released until {when}")

@@ -1,4 +1,4 @@
-"""Count the GPUs that a job requests, holds and uses.
+"""Count the GPUs that a job requests and holds.
 
 The decision writes the counts into ``status.gpus`` in each pass. A pod requests GPUs through the field ``gpus`` or
 through the extended resources in its template, and holds them once it is scheduled.
@@ -9,26 +9,17 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import has_on_demand_pods
-from fedjob_operator._api.status import Gpus
+from fedjob_operator._api.resolve import federation_group, has_on_demand_pods
+from fedjob_operator._api.status import FederatedJobStatus, Gpus, training_end
 from fedjob_operator._api.types import as_object, entries
-from fedjob_operator._core.state.clients import (
-    PodSlot,
-    indexed_title,
-    needs_evaluator,
-    wanted_pods,
-)
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import PodSlot, needs_evaluator, wanted_pods
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.inventory import (
-    EVALUATOR,
-)
+from fedjob_operator._core.state.inventory import EVALUATOR
 from fedjob_operator._core.state.observed import PodPhase, PodRole
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.client_api import ClientInfo
+from fedjob_protocol._federation.jobs import Verdict
 
-GPU_RESOURCE: Final = "nvidia.com/gpu"
-"""The extended resource that ``gpus`` is short for."""
 _VENDOR: Final = "nvidia.com"
 """All its extended resources belong to GPUs: ``gpu``, ``gpu.shared``, ``mig-1g.5gb``."""
 _SHARE_OF_DEVICE: Final = re.compile(r"mem|core|priority|tiles")
@@ -119,22 +110,16 @@ def missing_gpus(context: Context) -> str | None:
     return f"{count} GPUs are missing" if count > 1 else f"{count} GPU is missing"
 
 
-def is_on_cpu(info: ClientInfo) -> bool:
-    """Return whether a client is known to compute on the CPU."""
-    return info.backend == "cpu" and not info.is_backend_unknown
-
-
-def clients_on_cpu(context: Context) -> str | None:
-    """Return a message about ready clients that requested GPUs and compute on the CPU; ``None`` if there are none."""
-    requests = gpu_requests(context)
-    pods = context.pods
-    infos = context.seen.infos
-    requesting = sorted(index for role, index in requests if role is PodRole.CLIENT and index in pods.ready)
-    on_cpu = [index for index in requesting if is_on_cpu(infos[pods.clients[index].incarnation])]
-    if not on_cpu:
-        return None
-    titles = [indexed_title(context.job, index) for index in on_cpu]
-    return f"requested a GPU but computing on the CPU: {shortened(titles, 3)}"
+def gpus_text(job: FederatedJob, status: FederatedJobStatus) -> str:
+    """Return the held and the requested GPUs. A site counts as holding its own while it is ready and does not wait."""
+    own = status.gpus or Gpus()
+    group = federation_group(job.spec)
+    sites = status.federation.sites if status.federation else ()
+    each = group.gpus if group else 0
+    working = sum(site.verdict == Verdict.APPROVED and not site.waits_for for site in sites)
+    holding = 0 if status.completion_time or training_end(status) else min(working, status.clients.ready)
+    requested = own.requested + each * len(sites)
+    return f"{own.held + each * holding}/{requested}" if requested else ""
 
 
 def gpu_requests(context: Context) -> dict[PodSlot, int]:

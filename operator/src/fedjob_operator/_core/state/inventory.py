@@ -43,7 +43,6 @@ from fedjob_protocol._codes.reasons import ACTIONABLE, NO_ROOM, PERMANENT, Reaso
 from fedjob_protocol._codes.routes import MEMBER_PATH
 from fedjob_protocol._messages.registration import LOST_SECONDS
 from fedjob_protocol.aggregator_api import FailedClient, Member
-from fedjob_protocol.config import Device
 
 
 def permanent_reason(failures: Sequence[FailedClient], *, participants: int, needed: int) -> Reason | None:
@@ -108,9 +107,6 @@ def creation_reason(failure: CallFailure) -> Reason:
 def named(reason: Reason, message: str, aside: str = "") -> NotReady:
     """Return a problem whose message begins with its reason."""
     return NotReady(reason=reason, message=f"{reason}: {message}" + (f" ({aside})" if aside else ""))
-
-
-NO_GPU: Final = named(Reason.GPU_UNAVAILABLE, "its group requires a GPU, but the client found none")
 
 
 def _unreachable(pod: PodView, *, has_volume: bool) -> str:
@@ -238,8 +234,6 @@ class SlotState:
                 return NotReady(reason=None, message=BEING_STOPPED)
             case PodPhase.READY if silence := unanswered(FetchInfo(pod=pod), seen, now):
                 return silence
-            case PodPhase.READY if pod.incarnation in seen.infos:  # it has answered, so only a GPU can be missing
-                return NO_GPU
             case _:
                 return NotReady(reason=None, message=STARTING)
 
@@ -283,7 +277,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
             has_volume=has_volume,
             is_blocked=is_blocked,
             is_lost=not is_external and _is_lost(pod, group, first, tally),
-            is_ready=pod is not None and not is_blocked and _is_ready(pod, group, seen),
+            is_ready=pod is not None and not is_blocked and _is_ready(pod, seen),
             is_external=is_external,
             clients=clients,
             tally=tally,
@@ -339,16 +333,9 @@ def _is_lost(pod: PodView | None, group: ClientGroup | None, first: int, tally: 
     return tally.failures_with(pod, first) > limit
 
 
-def _is_ready(pod: PodView, group: ClientGroup | None, seen: Observed) -> bool:
-    """Return whether a pod is ready and answered ``/v1/info``, and has a GPU if its group needs one."""
-    info = seen.infos.get(pod.incarnation)
-    if pod.phase is not PodPhase.READY:
-        return False
-    if info is None and pod.role is not PodRole.AGGREGATOR:
-        return False
-    needs_gpu = group is not None and group.device is Device.GPU
-    has_gpu = info is not None and info.backend == "gpu"
-    return has_gpu or not needs_gpu
+def _is_ready(pod: PodView, seen: Observed) -> bool:
+    """Return whether a pod is ready and answered ``/v1/info``."""
+    return pod.phase is PodPhase.READY and (pod.role is PodRole.AGGREGATOR or pod.incarnation in seen.infos)
 
 
 def _declared_slots(job: FederatedJob) -> dict[PodSlot, tuple[ClientGroup | None, Sequence[int]]]:
@@ -402,8 +389,6 @@ def _member_problem(pod: PodView | None, seen: Observed, now: datetime) -> NotRe
         return NotReady(reason=None, message=NOT_REGISTERED if seen.members is not None else NOT_LISTED)
     if pod.exit is not None:
         return named(pod.exit.reason, pod.exit.message)
-    if pod.incarnation in seen.infos:  # it has accepted the job, so only a GPU can be missing
-        return NO_GPU
     if refusal := refusal_of(pod, seen, now, UNREACHABLE_AFTER):
         return NotReady(reason=refusal.reason, message=refusal.message)
     return unanswered(ConfigureClient(pod=pod), seen, now) or NotReady(reason=None, message=JUST_REGISTERED)

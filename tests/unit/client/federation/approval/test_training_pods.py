@@ -102,7 +102,7 @@ def test_code_that_no_pod_can_serve_is_never_unpacked(site):
 
 
 def test_an_image_is_code_that_cannot_be_read(site):
-    site.announce(an_analysis(image=IMAGE, gpus=2))
+    site.announce(an_analysis(image=IMAGE, gpus=2, device="Auto"))
     text = site.show()
     for part in (IMAGE, "cannot be read like code", "GPUs: 2\n", "the job's own image", "one word for what it waits"):
         assert part in text
@@ -110,6 +110,11 @@ def test_an_image_is_code_that_cannot_be_read(site):
         assert promise not in text
     site.edit(code="Never")
     assert site.answer().startswith("Refused: image: an image is code")
+
+
+def test_the_screen_says_that_a_job_only_holds_its_gpus(site):
+    site.announce(an_analysis(image=IMAGE, gpus=2, device="CPU"))
+    assert "GPUs: 2, which it holds while it computes on the CPU" in site.show()
 
 
 def test_an_image_may_contain_the_trainer_but_unlocks_no_built_in_model(site):

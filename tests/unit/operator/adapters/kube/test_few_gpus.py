@@ -156,7 +156,7 @@ def random_job(rng):
         case "large pods":
             return gpu_job(2, gpus=2, rounds=rounds)
         case "evaluator":
-            return gpu_job(2, rounds=rounds).evaluated(gpus=1, deadlineSeconds=NEVER)
+            return gpu_job(2, rounds=rounds, device="CPU").evaluated(gpus=1, deadlineSeconds=NEVER)
         case "per round":
             return gpu_job(3, rounds=2).having(clientPods="PerRound")
         case "sampled":

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._build.gpu_pods import has_gpus
+from fedjob_operator._build.gpu_pods import gpu_devices
 from fedjob_operator._build.job_scope import analysis_of, pins_of
 from fedjob_operator._core.state.actions import Announce
 from fedjob_operator._core.state.conditions import is_progress_only
@@ -47,7 +47,7 @@ def test_the_gpus_of_sites_are_not_the_job_s_own():
     def counted(builder):
         job = builder.accepted().build()
         gpus = count_gpus(Context(job=job, seen=seen().observed, now=EPOCH, platform=CLUSTER))
-        return has_gpus(job), gpus and gpus.requested
+        return bool(gpu_devices(job)), gpus and gpus.requested
 
     assert counted(with_sites(gpus=4)) == (False, None)
     assert counted(with_sites({"name": "own", "replicas": 2, "gpus": 1}, gpus=4)) == (True, 2)

@@ -96,15 +96,6 @@ def test_a_late_joiner_is_notified_when_all_slots_are_taken():
     )
 
 
-def test_a_member_of_a_gpu_group_is_not_ready_without_a_gpu():
-    groups = [GROUPS[0], {**GROUPS[1], "device": "GPU"}]
-    decision = decided(
-        JOB.having(clientGroups=groups, minClients=3).accepted(), seen().aggregator().ready(0).configured(1)
-    )
-    assert decision.status.clients.ready == 1
-    assert "client 1: GpuUnavailable" in decision.status.message
-
-
 def test_early_registration_does_not_shorten_the_wait_for_other_clients():
     groups = [{"name": "outside", "external": {"minClients": 3}}]
     job = a_job().having(clientGroups=groups, minClients=2, joinWaitSeconds=10).policy(minReports=2)

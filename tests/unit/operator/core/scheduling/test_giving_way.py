@@ -128,7 +128,7 @@ def test_a_job_that_can_train_is_no_contender():
 
 
 def test_a_job_lacks_its_evaluator_only_while_a_round_waits_for_it():
-    job = THREE.evaluated(gpus=1)
+    job = THREE.clients(3, gpus=1, device="CPU").evaluated(gpus=1)
 
     def without_evaluator(what):
         return holding(what, 0, 1, 2).waiting(0, Reason.GPU_UNAVAILABLE, NO_ROOM, PodRole.EVALUATOR)

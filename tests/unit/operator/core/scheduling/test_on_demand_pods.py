@@ -10,7 +10,7 @@ from fedjob_protocol._records.round_states import RoundState
 from tests.support.builders import CLUSTER, a_job, at, decided, failure, of_type, only, pod, seen, settled
 
 SCHEDULER = "0/1 nodes are available: 1 Insufficient nvidia.com/gpu."
-JOB = a_job().rounds(5).clients(8, gpus=1).policy(clientsPerRound=4).having(clientPods="PerRound")
+JOB = a_job().rounds(5).clients(8, gpus=1, device="CPU").policy(clientsPerRound=4).having(clientPods="PerRound")
 
 
 def drawn(number, resample=0):

@@ -7,7 +7,7 @@ from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import CLUSTER, a_job, pod, seen, settled
 
-GROUPS = [{"name": "gpu", "replicas": 2, "gpus": 2}, {"name": "cpu", "replicas": 1}]
+GROUPS = [{"name": "gpu", "replicas": 2, "gpus": 2, "device": "CPU"}, {"name": "cpu", "replicas": 1}]
 MIXED = a_job().having(clientGroups=GROUPS, evaluation={"modes": ["Evaluator"], "gpus": 1})
 
 
@@ -34,23 +34,6 @@ def test_nothing_is_reported_if_no_gpus_are_requested_or_assigned():
     assert gpus(MIXED, seen().ready(0), LOCAL).gpus is None
 
 
-def computing(backend, **group):
-    what = seen().aggregator(committed=0)
-    what = what.ready(0, 1, 2, backend=backend)
-    return settled(a_job().clients(3, **group).in_round(1, 0, 1, 2), what.round(1), platform=CLUSTER)[0].status
-
-
-def test_an_unused_gpu_is_reported_and_the_job_continues():
-    status = computing("cpu", gpus=1)
-    condition = status.condition(ConditionType.CLIENTS_READY)
-    assert (condition.status, condition.reason) == (ConditionStatus.TRUE, Reason.GPU_UNAVAILABLE)
-    assert (
-        condition.message == "3 of 3 are ready; requested a GPU but computing on the CPU: client 0, client 1, client 2"
-    )
-    assert status.reason == Reason.ROUND_IN_PROGRESS
-    assert "computing on the CPU" in status.message
-
-
 def test_missing_gpus_are_reported_with_the_scheduler_message():
     what = seen().aggregator().ready(2)
     for index in (0, 1):
@@ -65,16 +48,3 @@ def test_template_gpus_count_as_requested_by_the_group():
     template = {"spec": {"containers": [{"name": "client", "resources": limits}]}}
     job = a_job().clients(2, template=template).evaluated(template=template)
     assert gpus(job, seen()).gpus == Gpus(requested=9, held=0, waiting=0)
-
-
-def test_a_gpu_in_use_causes_no_warning():
-    status = computing("gpu", gpus=1)
-    assert status.condition(ConditionType.CLIENTS_READY).reason == Reason.CLIENTS_READY
-    assert "CPU" not in status.message
-
-
-def test_a_gpu_group_is_not_ready_without_gpus():
-    status = computing("cpu", device="GPU")
-    assert status.clients.ready == 0
-    assert status.reason == Reason.GPU_UNAVAILABLE
-    assert computing("gpu", device="GPU").clients.ready == 3

@@ -19,7 +19,7 @@ from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, 
 from tests.support.cohorts import cohort, trainers
 from tests.unit.operator.core.scheduling.test_on_demand_pods import made, queued, released
 
-JOB = a_job().rounds(1).clients(4, gpus=1).policy(clientsPerRound=2).having(clientPods="PerRound")
+JOB = a_job().rounds(1).clients(4, gpus=1, device="CPU").policy(clientsPerRound=2).having(clientPods="PerRound")
 EVALUATING = JOB.evaluated(modes=["Clients"], deadlineSeconds=100).in_round(1, 2, 3)
 TABLES = JOB.having(model={"name": "logistic"}, data={"name": "table"}).policy(deadlineSeconds=100)
 SURVEYING = TABLES.in_round(0, 0).with_status(survey=SurveyStatus(clients=(0, 1, 2, 3)))

@@ -20,6 +20,7 @@ from fedjob_protocol._policy.what_leaves import caveats, small_group_risks, what
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol.config import Device
 
 _RISK_OF_ALLOWANCE: Final = {
     Allowance.CHANGING_ROSTER: "A total may lack some sites. Two such totals can show this site's own statistics.",
@@ -119,7 +120,8 @@ def _place(analysis: JobScope, mandate: Mandate | None) -> Iterator[str]:
         yield f"Image, the site's own: {pods.image}"
     if analysis.gpus:
         limit = ", or fewer if this computer has fewer" if mandate and not pods else ""
-        yield f"GPUs: {analysis.gpus}{limit}"
+        use = ", which it holds while it computes on the CPU" if pods and analysis.config.device is Device.CPU else ""
+        yield f"GPUs: {analysis.gpus}{limit}{use}"
 
 
 def _partners(analysis: JobScope) -> Iterator[str]:

@@ -12,6 +12,7 @@ from fedjob_client._pods.link import HOST_VARIABLE, OWN_VARIABLE, PEER_VARIABLE,
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE, GPU_SCRATCH_SIZE, SHARED_GIB_PER_GPU, resources_for
 from fedjob_protocol._runtime.gpus import gpus_variable
 
 ROLE_LABEL: Final = "fedjob.dev/site-role"
@@ -21,11 +22,8 @@ JOB_LABEL: Final = "fedjob.dev/site-job"
 QUEUE_LABEL: Final = "kueue.x-k8s.io/queue-name"
 TRAINER: Final = "trainer"
 PROBE: Final = "probe"
-GPU_RESOURCE: Final = "nvidia.com/gpu"
 TTL_SECONDS: Final = 300
 GRACE_SECONDS: Final = 2
-SHARED_GIB_PER_GPU: Final = 16
-SCRATCH_SIZE: Final = "200Gi"
 SCRATCH_PATHS: Final = {"tmp": "/tmp", "home": "/home/fedjob", "shm": "/dev/shm", "state": "/state"}  # noqa: S108
 """The writable volumes of a pod."""
 _NO_GPUS: Final = {"NVIDIA_VISIBLE_DEVICES": "void"}
@@ -134,7 +132,7 @@ def _pod_spec(secret: str, order: PodOrder, settings: PodSettings) -> Document:
 
 
 def _scratch_volumes(gpus: int) -> list[Document]:
-    on_disk = {"sizeLimit": SCRATCH_SIZE}
+    on_disk = {"sizeLimit": GPU_SCRATCH_SIZE}
     in_memory = {"medium": "Memory", "sizeLimit": f"{SHARED_GIB_PER_GPU * gpus or 1}Gi"}
     return [{"name": name, "emptyDir": in_memory if name == "shm" else on_disk} for name in SCRATCH_PATHS]
 
@@ -152,7 +150,7 @@ def _trainer(given: Document, secret: str, order: PodOrder, settings: PodSetting
     ours = {variable["name"] for variable in trainer["env"]}
     trainer["env"] += [variable for variable in given.get("env", ()) if variable["name"] not in ours]
     if order.gpus:  # a request of an extended resource has to equal its limit
-        resources = given.get("resources", {})
+        resources = resources_for(order.gpus, settings.gpu_resources, given.get("resources", {}))
         gpus = {GPU_RESOURCE: str(order.gpus)}
         trainer["resources"] = {kind: resources.get(kind, {}) | gpus for kind in ("limits", "requests")}
     return trainer

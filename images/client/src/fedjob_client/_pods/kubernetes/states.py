@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from fedjob_client._pods.kubernetes.api import Document
-from fedjob_client._pods.kubernetes.documents import GPU_RESOURCE, PROBE, TRAINER
+from fedjob_client._pods.kubernetes.documents import PROBE, TRAINER
 from fedjob_client._pods.launcher import Ending
 from fedjob_client._policy.member_wait import MemberWait
 from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE
 
 MAX_DETAIL: Final = 500
 _USUAL_REASONS: Final = (None, "ContainerCreating", "PodInitializing")

@@ -1,7 +1,6 @@
-# expect: spec.clientGroups[0].gpus: 1, but device is CPU
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
-metadata: {name: group-gpus-on-cpu}
+metadata: {name: fake-gpus}
 spec:
   rounds: 3
   model: {name: mlp}
