@@ -39,9 +39,6 @@ WARNINGS: Final = {
         "DataChanged": "A client's files changed during the job.",
         "CodeChanged": "A client's code changed during the job.",
         "CodeDiffers": "A client's code differs from that of the other clients.",
-        "SharedFile": (
-            "A client has read [a file that another has written](../training/trainer.md#files-that-your-code-writes)."
-        ),
         "ColumnsNotMatched": (
             "With `clientPods: PerRound`, the clients' columns are not matched by name, so the model may differ from "
             "that of a job with `PerJob`."
@@ -142,5 +139,5 @@ def job_warnings() -> str:
         "them.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
-        "`ZeroUpdate`, `SettingIgnored`, `NotDeterministic` and `SharedFile`.",
+        "`ZeroUpdate`, `SettingIgnored` and `NotDeterministic`.",
     )

@@ -53,7 +53,8 @@ class Own(TorchTrainer):
         return torch.nn.Sequential(*layers)
 
     def fit(self, config):
-        pathlib.Path(__file__).with_name("trained").touch()
+        from fedjob_protocol._user_code.workspace import with_users_paths
+        pathlib.Path(with_users_paths(__file__)).with_name("trained").touch()
 """
 
 

@@ -8,6 +8,7 @@ import torch
 from torch import nn
 
 from fedjob_client.torch import TorchTrainer
+from fedjob_protocol._user_code.workspace import with_users_paths
 
 
 class Dense(TorchTrainer):
@@ -48,7 +49,7 @@ class Mortal(Transformer):
 
     def fit(self, config):
         result = super().fit(config)
-        order = Path(__file__).with_name("kill")
+        order = Path(with_users_paths(__file__)).with_name("kill")
         if (self.context.index, config.round) == (1, 2) and order.exists():
             order.unlink()
             os.kill(os.getpid(), signal.SIGKILL)

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import pytest
 
+from tests.integration.cli.test_working_folders import a_project, assert_each_has_used_its_own
 from tests.integration.steering import held_job
 from tests.support.laptop import fetch
 from tests.support.runs import REPOSITORY, Folder
@@ -87,3 +88,11 @@ def test_the_lab_serves_and_stops(laptop):
 def test_a_flower_app_is_refused_with_the_next_step(laptop, tmp_path):
     (tmp_path / "pyproject.toml").touch()
     assert "needs fork, which this system lacks; use WSL 2" in laptop.fedjob("run", ".").ends(2)
+
+
+@pytest.mark.parametrize("laptop", ["windows", pytest.param("macos", marks=pytest.mark.slow)], indirect=True)
+@pytest.mark.parametrize("per_process", [1, 2])
+def test_each_client_has_its_own_files(laptop, tmp_path, per_process):
+    file = a_project(tmp_path, trainer="caching:Client", clientsPerPod=per_process)
+    laptop.fedjob("run", file, "--dir", file.parent / "run").ends()
+    assert_each_has_used_its_own(file.parent)

@@ -10,4 +10,7 @@ from tests.released.releases import SINCE_0_4
 def test_a_script_resumes_with_its_kept_state_and_its_files(release, tmp_path):
     folder = release.restore(tmp_path / "script", "numpy-script")
     assert fedjob.open(folder / "interrupted").resume().digest == release.read("numpy-script/expected.json")["digest"]
-    assert [(folder / f"passes-{index}.txt").read_text().split() for index in (0, 1)] == [list("123456")] * 2
+    # A killed run of 0.5.0 had its clients' files in the user's cache, which the recording lacks.
+    passes = list("123456" if (release.folder / "numpy-script/passes-0.txt").exists() else "456")
+    files = [folder / f"interrupted/client-files/client-{index}/script/passes-{index}.txt" for index in (0, 1)]
+    assert [file.read_text().split() for file in files] == [passes] * 2

@@ -17,13 +17,14 @@ TRAINER = """
 import pathlib, time
 import numpy as np
 from fedjob_client.trainer import Update
+from fedjob_protocol._user_code.workspace import with_users_paths
 
 class Waiting:
     def __init__(self, context): ...
     def init(self, seed):
         return {"w": np.zeros(2, np.float32)}
     def train(self, parameters, config):
-        while not pathlib.Path("go").exists():
+        while not pathlib.Path(with_users_paths(__file__)).with_name("go").exists():
             time.sleep(0.05)
         return Update(params={"w": parameters["w"] + 1}, num_examples=10)
 """

@@ -334,8 +334,6 @@ class Notice(StrEnum):
     NON_FINITE_LOSS = "NonFiniteLoss"
     DATA_CHANGED = "DataChanged"
     """The client's files are no longer those that its process began with."""
-    SHARED_FILE = "SharedFile"
-    """It has read a file that another client on its machine has written. A member never sends this."""
 
 
 class TrainingReport(Provenance):

@@ -207,6 +207,10 @@ class ClientConfig(Message):
     """``package.module:Class``, or the relative path of a script; absent: the built-in trainer for the model."""
     trainer_path: str | None = None
     """Folder to import `trainer` from."""
+    inputs: tuple[str, ...] = Field(default=(), exclude_if=lambda paths: not paths)
+    """On the user's machine: ``spec.inputs``, which a copy of the job's folder gets as links."""
+    job_data: tuple[str, ...] = Field(default=(), exclude_if=lambda paths: not paths)
+    """On the user's machine: the paths of all the job's data, of which such a copy gets only the client's own."""
     args: ScriptArguments = Field(default=(), exclude_if=lambda args: not args)
     """For a script: its command-line arguments."""
     torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)

@@ -19,8 +19,9 @@ import pathlib
 import numpy as np
 
 from fedjob_client.trainer import Update
+from fedjob_protocol._user_code.workspace import with_users_paths
 
-HERE = pathlib.Path(__file__).parent
+HERE = pathlib.Path(with_users_paths(__file__)).parent
 
 class Own:
     num_examples = 10

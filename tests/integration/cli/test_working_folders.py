@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_protocol._numerics.tensors import decode
 from tests.support.own_code import write_files
-from tests.support.runs import Folder, fedjob, live_run, manifest, write_manifest
+from tests.support.runs import fedjob, live_run, manifest, write_manifest
 
 CACHING = """
 import os, time
@@ -34,7 +34,7 @@ class Client:
 
     def train(self, params, config):
         note(self.index, config.round)
-        return Update(delta={"w": np.full(1, cached(self.index, Path()))}, num_examples=1)
+        return Update(delta={"w": np.full(1, cached(self.index, Path(__file__).parent))}, num_examples=1)
 
 if __name__ == "__main__":
     index, model = script.context().index, {"w": np.zeros(1)}
@@ -53,14 +53,21 @@ def a_project(folder, **group):
     write_files(folder, files)
     groups = [{"name": "sites", "replicas": 2, **group}]
     job = manifest("cache", rounds=2, model={"name": "own"}, evaluation={"modes": []}, clientGroups=groups)
+    job["spec"]["inputs"] = ["../sites"]
     return write_manifest(folder / "job", job)
 
 
 def assert_each_has_used_its_own(home):
     model, _ = decode((home / "run/aggregator/checkpoints/round-000002.safetensors").read_bytes())
     assert model["w"].tolist() == [10]
-    assert [(home / f"rounds-{index}.txt").read_text() for index in (0, 1)] == ["12", "12"]
-    assert (home / "run/client-files/client-1/data/cache.txt").read_text() == "8"
+    kept = home / "run/client-files"
+    assert {file.relative_to(kept).as_posix(): file.read_text() for file in kept.glob("client-*/**/*.txt")} == {
+        "client-0/job/rounds-0.txt": "12",
+        "client-0/job/data/cache.txt": "2",
+        "client-1/job/rounds-1.txt": "12",
+        "client-1/job/data/cache.txt": "8",
+    }
+    assert not (home / "data/cache.txt").exists()
 
 
 def test_the_clients_of_a_host_and_its_trial_keep_their_files_apart(tmp_path):
@@ -85,15 +92,29 @@ def test_scripts_keep_their_files_apart_across_a_stop(tmp_path, stop):
 
     done = fedjob("resume", "run", cwd=file.parent)
 
-    assert "data/cache.txt: several clients wrote it" in done.stdout + done.stderr
+    assert "the files that your code has written are in" in done.stdout + done.stderr
     assert_each_has_used_its_own(file.parent)
 
 
-def test_a_cache_beside_a_class_stays_shared_and_draws_a_warning(tmp_path):
-    file = a_project(tmp_path, trainer="caching:Client", clientsPerPod=2)
-    (file.parent / "caching.py").write_text(CACHING.replace("Path())", "Path(__file__).parent)"))
+@pytest.mark.parametrize("command", ["run", "check", "try"])
+def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, command):
+    file = a_project(tmp_path, trainer="caching.py")
+    with (file.parent / "weights.bin").open("wb") as weights:
+        weights.truncate(400_000_000)
 
-    done = fedjob("run", file, "--dir", "run", cwd=file.parent)
+    done = fedjob(command, file, cwd=file.parent)
 
-    assert f"has written, {file.parent / 'data/cache.txt'}" in done.stdout
-    assert [warning.reason for warning in Folder(file.parent / "run").status().warnings] == ["SharedFile"]
+    assert done.returncode
+    assert "spec.inputs: each process gets a copy" in done.stderr
+    assert 'inputs: ["weights.bin"]' in done.stderr
+
+
+@pytest.mark.parametrize("trainer", ["caching.py", "caching:Client"])
+def test_a_trial_names_the_input_that_its_copy_lacks_and_the_users_line(tmp_path, trainer):
+    file = a_project(tmp_path, trainer=trainer)
+
+    done = fedjob("try", file, "--set", "spec.inputs=null", cwd=file.parent)
+
+    assert "lacks ../sites/0.txt; list it in `inputs`" in done.stderr
+    assert f'File "{file.parent / "caching.py"}"' in done.stderr
+    assert "cache.write_text(" in done.stderr

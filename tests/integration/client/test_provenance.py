@@ -20,6 +20,7 @@ import os
 from pathlib import Path
 import numpy as np
 from fedjob_client.trainer import Update
+from fedjob_protocol._user_code.workspace import with_users_paths
 
 class Editing:
     def __init__(self, context):
@@ -30,7 +31,7 @@ class Editing:
         return {"w": np.zeros(1, np.float32)}
 
     def train(self, params, config):
-        folder = Path(__file__).resolve().parent  # each client works in a folder of its own
+        folder = Path(with_users_paths(__file__)).parent
         if (order := folder / f"{self.site}-{config.round}").exists():
             for file in map(folder.joinpath, order.read_text().split()):
                 file.write_text(file.read_text().replace("2020", "2021"))

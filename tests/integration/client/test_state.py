@@ -16,6 +16,9 @@ TRAINERS = """
 import os, time
 import numpy as np
 from fedjob_client.trainer import Update
+from fedjob_protocol._user_code.workspace import with_users_paths
+
+HERE = os.path.dirname(with_users_paths(__file__))
 
 class Counting:
     def __init__(self, context):
@@ -30,10 +33,10 @@ class Counting:
 
     def train(self, params, config):
         self.calls += 1
-        if (config.round, self.index) == (3, 1) and os.path.exists(order := os.path.dirname(__file__) + "/crash"):
+        if (config.round, self.index) == (3, 1) and os.path.exists(order := HERE + "/crash"):
             os.remove(order)
             os._exit(137)
-        if (config.round, self.index) == (3, 1) and os.path.exists(order := os.path.dirname(__file__) + "/hang"):
+        if (config.round, self.index) == (3, 1) and os.path.exists(order := HERE + "/hang"):
             os.remove(order)
             time.sleep(600)
         return Update(delta={"w": np.full(1, self.step())}, num_examples=5)

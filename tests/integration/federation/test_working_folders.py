@@ -41,10 +41,9 @@ def test_each_job_of_an_agent_has_its_own_files(heart, tmp_path, monkeypatch):
         run = heart.run(training(name, rounds=1, secure=False, trainer="caching:Caching", seed=seed, **spec))
         run.wait_until(lambda name=name: heart.verdicts(name) == {"north": "AwaitingApproval"}, "the site's answer")
         assert "A trial on this site's rows" in north.command("show", name).stdout
-        assert cache.exists() == (name == "second")
         north.command("approve", name)
         heart.complete(run)
 
         model, _ = decode((north.results(name) / "model.safetensors").read_bytes())
         assert model["w"].tolist() == [seed]
-        north.wait_until(lambda seed=seed: cache.exists() and cache.read_text() == str(seed), "the job's output")
+        assert not cache.exists()

@@ -1,36 +1,42 @@
-"""Each client works in its own view of the user's folder, and its files come back when the run stops."""
+"""Each process works in a real copy of the user's folder, and only its own files stay there."""
 
+import errno
+import hashlib
+import importlib
+import json
 import os
 import shutil
-import sqlite3
-from contextlib import chdir, closing, contextmanager
+import subprocess
+import sys
+import tarfile
+from contextlib import chdir, contextmanager
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from fedjob._cluster.code.exclusions import Exclusions, Why
 from fedjob_client._files import folders
-from fedjob_client._files.watch import file_watch
-from fedjob_protocol._user_code import mirror
-from fedjob_protocol._user_code import workspace as workspaces
-from fedjob_protocol._user_code.workspace import close_workspace, create_workspace, restore_files
+from fedjob_client.errors import TrainerError
+from fedjob_protocol._user_code import copies, listing
+from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace
 from tests.support.own_code import write_files
-from tests.support.waiting import wait_until
 from tests.unit.client.builders import a_config
 
-LARGE = {f"images/{kind}/{number}.txt": "pixels" for kind in "ab" for number in range(4)}
+IMAGES = {f"images/{kind}/{number}.txt": "pixels" for kind in "ab" for number in range(4)}
 
 
 @pytest.fixture
 def home(tmp_path, monkeypatch):
-    monkeypatch.setattr(mirror, "SMALL_TREE", 5)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     folder = tmp_path.resolve() / "work/project"
-    write_files(folder, {"log.txt": "mine\n", "data/rows.txt": "rows", "../common/words.txt": "words", **LARGE})
+    write_files(folder, {"log.txt": "mine\n", "data/rows.txt": "rows", "../common/words.txt": "words", **IMAGES})
     return folder
 
 
-def opened(home, run="one", **options):
-    return create_workspace(home, home.parents[1] / f"root-{run}", home / "runs" / run, **options)
+def opened(home, run="one", **values):
+    write_files(home / "runs" / run, {"job.json": "{}", "lock": ""})
+    return open_workspace(Workspace(home=str(home), **values), home / "runs" / run)
 
 
 def config_of(index, **values):
@@ -38,214 +44,242 @@ def config_of(index, **values):
 
 
 @contextmanager
-def as_client(workspace, index=0, **values):
-    """Let this process be a client."""
-    with pytest.MonkeyPatch.context() as patch, chdir(workspace.home):
-        for name, value in workspace.variables().items():
-            patch.setenv(name, value)
-        folders.enter_workspace(config_of(index, **values), None)
+def as_process(home, **variables):
+    with mock.patch.dict(os.environ, variables), mock.patch.object(sys, "path", list(sys.path)), chdir(home):
         try:
             yield
         finally:
-            folders.leave_workspace()
+            folders._process.cache_clear()
 
 
-def test_inputs_are_found_by_relative_paths_and_a_large_folder_is_one_link(home):
-    with as_client(opened(home)):
-        assert [Path(name).read_text() for name in ("data/rows.txt", "../common/words.txt")] == ["rows", "words"]
-        assert Path("images/a/1.txt").read_text() == "pixels"
-        assert sorted(os.listdir(".")) == ["data", "images", "log.txt"]  # noqa: PTH208
-        assert Path("images").is_symlink()
+@contextmanager
+def as_client(workspace, index=0, **values):
+    """Let this process be a client, and yield its settings."""
+    with as_process(workspace.home, **workspace.variables()):
+        yield folders.enter_workspace(config_of(index, **values))
 
 
-@pytest.mark.parametrize(
-    "search",
-    [
-        lambda: list(Path().rglob("[0-9].txt")),
-        lambda: [name for _, _, names in os.walk(".") for name in names if name[0].isdigit()],
-    ],
-)
-def test_a_recursive_search_finds_the_files_of_a_large_folder(home, search):
-    with as_client(opened(home)):
-        assert len(search()) == len(LARGE)
+def texts(folder):
+    files = (file for file in Path(folder).rglob("[!.]*") if file.is_file())
+    return {file.relative_to(folder).as_posix(): file.read_text() for file in files}
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("name", ["cache", "data/cache", "images/a/cache", "new/deep/cache", "../common/cache"])
-def test_a_new_file_reaches_neither_another_client_nor_a_later_run_but_its_old_path(home, name):
-    first = opened(home)
-    for index in (0, 1):
-        with as_client(first, index):
-            assert not Path(name).exists()
-            Path(name).parent.mkdir(parents=True, exist_ok=True)
-            Path(name).write_text(f"client {index}")
-
-    (note,) = close_workspace(first)
-
-    assert (home / name).read_text() == "client 0"
-    assert "several clients wrote it" in note
-    assert (home / "runs/one/client-files/client-1" / name.replace("..", "__parent__")).read_text() == "client 1"
-    second = opened(home, "two")
-    with as_client(second, 1):
-        assert not Path(name).exists()
-        assert not Path("new").exists()
-        with pytest.raises(FileNotFoundError, match=r"an output of client-0 of .*one"):
-            Path(name).read_text()
-        Path(name).parent.mkdir(parents=True, exist_ok=True)
-        Path(name).write_text("again")
-    assert close_workspace(second) == []
-    assert (home / name).read_text() == "again"
+def refuse_hard_links(monkeypatch):
+    monkeypatch.setattr(os, "link", mock.Mock(side_effect=OSError(errno.EXDEV, "another disk")))
 
 
-def test_the_users_files_survive_whatever_a_client_does_to_them(home):
-    with closing(sqlite3.connect(home / "rows.db")) as database:
-        database.execute("create table mine (x)")
-    before = {file: file.read_bytes() for file in home.rglob("*") if file.is_file()}
-    workspace = opened(home)
+@pytest.mark.parametrize("way", ["copied", "input", "input on another disk", "data"])
+def test_other_programs_see_real_files(home, tmp_path, monkeypatch, way):
+    if "another disk" in way:
+        refuse_hard_links(monkeypatch)
+    workspace = opened(home, inputs=["im*"] if "input" in way else [], data=["images"] if way == "data" else [])
+    with as_client(workspace, data={"name": "own", "path": "images" if way == "data" else None}):
+        found = subprocess.check_output(["find", "images", "-type", "f"], text=True).split()
+        with tarfile.open(tmp_path / "all.tar", "w") as archive:
+            archive.add("images")
+            archived = [member.name for member in archive.getmembers() if member.isfile()]
+        assert sorted(found) == archived == sorted(IMAGES)
+        assert Path("images/a/1.txt").samefile(home / "images/a/1.txt") == (way in {"input", "data"})
+
+
+def test_much_input_on_another_disk_is_not_copied(home, monkeypatch):
+    refuse_hard_links(monkeypatch)
+    monkeypatch.setattr(copies, "MAX_BYTES", 2 * len("pixels"))
+    workspace = opened(home, inputs=["images"])
     with as_client(workspace):
-        with Path("log.txt").open("a") as log:
-            log.write("theirs\n")
-        assert Path("log.txt").read_text() == "mine\ntheirs\n"
-        Path("data/rows.txt").rename("data/moved.txt")
-        Path("data/moved.txt").write_text("other")
-        Path("images/a/1.txt").write_text("other")
-        Path("images/a/2.txt").unlink()
-        shutil.rmtree("images/b")
-        with closing(sqlite3.connect("rows.db")) as database:
-            database.execute("drop table mine")
-    with as_client(workspace, 1):
-        assert [Path(name).read_text() for name in ("log.txt", "images/a/1.txt")] == ["mine\n", "pixels"]
-
-    (note,) = close_workspace(workspace)
-
-    assert {file: file.read_bytes() for file in before} == before
-    assert note.startswith("images/a/1.txt and 2 more: your own file stays")
-    assert (home / "runs/one/client-files/client-0/log.txt").read_text() == "mine\ntheirs\n"
-
-
-def test_an_output_becomes_an_input_when_the_user_changes_it_or_the_manifest_names_it(home):
-    workspace = opened(home)
-    with as_client(workspace):
-        write_files(Path(), {"edited.txt": "1", "named/rows.txt": "2", "other.txt": "3"})
+        assert [Path(name).is_symlink() for name in IMAGES] == [False] * 2 + [True] * 6
+        assert texts("images") == texts(home / "images")
     close_workspace(workspace)
-    (home / "edited.txt").write_text("by hand")
-
-    with as_client(opened(home, "two"), data={"name": "own", "path": "named"}):
-        assert [Path(name).exists() for name in ("edited.txt", "named/rows.txt", "other.txt")] == [True, True, False]
-    rules = Exclusions(home, [])
-    assert [rules.reason(home / name) for name in ("edited.txt", "other.txt")] == [None, Why.RUNS]
+    assert texts(workspace.root) == {}
 
 
-@pytest.mark.costly
-@pytest.mark.parametrize("was_killed", [False, True])
-def test_a_resumed_client_has_its_own_files_and_the_users_present_code(home, was_killed):
-    (home / "net.py").write_text("old")
+def test_a_copy_lacks_tools_runs_keys_and_the_data_of_others(home):
+    left_out = [".git/HEAD", "env/pyvenv.cfg", "__pycache__/net.pyc", "state/party.key", "north.csv"]
+    write_files(home, dict.fromkeys([*left_out, "south.csv", "runs/board/events"], ""))
+    (home / "again").symlink_to(".")
+    (home / "words").symlink_to("../common")
+    with as_client(
+        opened(home, data=["north.csv", str(home / "south.csv")]), data={"name": "own", "path": "south.csv"}
+    ):
+        assert set(texts(".")) == {
+            "log.txt",
+            "data/rows.txt",
+            "south.csv",
+            "runs/board/events",
+            "words/words.txt",
+            *IMAGES,
+        }
+
+
+def test_the_users_files_survive_and_only_the_clients_own_stay(home):
+    before = texts(home.parent)
+    workspace = opened(home, inputs=["images", "../common"])
+    with as_client(workspace):
+        os.truncate("log.txt", 2)
+        subprocess.run("echo other > data/rows.txt; rm -r images/b", shell=True, check=True)
+        write_files(Path(), {"images/a/cache": "0", "../common/cache": "0"})
+    with as_client(workspace, 1):
+        assert texts("..") == before
+    close_workspace(workspace)
+
+    assert {name: text for name, text in texts(home.parent).items() if "runs" not in name} == before
+    own = {
+        "project/log.txt": "mi",
+        "project/data/rows.txt": "other\n",
+        "project/images/a/cache": "0",
+        "common/cache": "0",
+    }
+    assert texts(workspace.root) == {f"client-0/{name}": text for name, text in own.items()}
+    assert Exclusions(home, []).reason(Path(workspace.root, "client-0/project/net.py")) is Why.RUNS
+
+
+@pytest.mark.parametrize("code", [".", "src", "../../library", ".."])
+def test_code_is_imported_from_the_copy_and_forgotten_after_a_trial(home, code):
+    write_files(home / code, {"beside.py": "", "vocabulary": "words"})
+    with as_process(home):
+        config = config_of(0, trainer_path=os.path.normpath(home / code))
+        with folders.trial_folder(config):
+            sys.path.insert(0, folders.in_copy(config).trainer_path)
+            file = Path(importlib.import_module("beside").__file__)
+            assert file.parent.samefile(code)
+            assert file.with_name("vocabulary").read_text() == "words"
+            file.with_name("cache").touch()
+        assert not file.exists()
+        assert not (home / code / "cache").exists()
+        assert "beside" not in sys.modules
+        assert Path.cwd() == home
+
+
+def test_a_table_outside_the_folder_keeps_the_files_beside_it(home):
+    path = "../common/words.txt"
+    with as_client(opened(home, data=[path]), data={"name": "images", "path": path}) as config:
+        assert config.data.path == str(home.parent / "common/words.txt")
+
+
+@pytest.mark.parametrize("stop", ["stopped", "killed", "with an input further out"])
+def test_a_resumed_client_has_its_own_files_and_the_users_present_ones(home, stop):
+    write_files(home, {"net.py": "old", "settings.yaml": "old", "gone.py": "", "../../far/x": "far"})
     workspace = opened(home)
     for index in (0, 1):
         with as_client(workspace, index):
-            Path("net.py").read_text()
-            Path("images/cache").write_text(str(index))
+            write_files(Path(), {"images/cache": str(index), "log.txt": "theirs", "../beside": "kept"})
             Path("data/rows.txt").unlink()
-    if not was_killed:
-        close_workspace(workspace)
     (home / "net.py").write_text("corrected")
+    with as_client(workspace):  # a process that is replaced within the run
+        assert Path("net.py").read_text() == "old"
+    if stop != "killed":
+        close_workspace(workspace)
+    (home / "settings.yaml").write_text("corrected")
+    (home / "gone.py").unlink()
 
-    workspace = opened(home)
-    restore_files(workspace)
+    workspace = opened(home, inputs=["../../far"] if "input" in stop else [])
 
     for index in (0, 1):
         with as_client(workspace, index):
-            assert [Path(name).read_text() for name in ("images/cache", "net.py")] == [str(index), "corrected"]
-            assert Path("images/b/0.txt").exists()
-            assert not Path("data/rows.txt").exists()
+            expected = {"images/cache": str(index), "log.txt": "theirs", "net.py": "corrected"}
+            assert texts(".") == expected | IMAGES | {"settings.yaml": "corrected"}
+            assert Path("../beside").read_text() == "kept"
+            assert Path("../../far/x").exists() == ("input" in stop)
 
 
-@pytest.mark.costly
-def test_a_round_shows_the_users_new_files_but_not_those_of_a_run_beside_it(home):
-    beside = opened(home, "beside")
-    with as_client(beside):
-        Path("cache").write_text("other data")
-    with as_client(opened(home)):
-        with file_watch().paused():
-            close_workspace(beside)
-            (home / "data/more.txt").write_text("more")
-        folders.switch_client(config_of(0), 2)
+def test_a_file_that_was_half_copied_is_not_taken_for_the_clients(home):
+    def fill_disk(_source, target):
+        Path(target).write_text("mi")
+        raise KeyboardInterrupt
 
-        assert Path("data/more.txt").exists()
-        assert not Path("cache").exists()
-        (home / "go").touch()
-        wait_until(Path("go").exists, "a file that appears within a round")
-
-
-@pytest.mark.costly
-def test_on_a_host_only_the_clients_that_write_get_a_folder_and_all_see_the_files_of_the_import(home):
     workspace = opened(home)
-    with as_client(workspace, hosts=50):
-        Path("downloaded").write_text("for all")
-        for number in (1, 2):
-            for index in range(50):
-                folders.switch_client(config_of(index), number)
-                is_writer = index in (7, 49)
-                assert Path("downloaded").read_text() == "for all"
-                assert Path("data/cache").exists() == (is_writer and number == 2)
-                if is_writer:
-                    Path("data/cache").write_text(str(index))
-                folders.end_turn()
+    with mock.patch("shutil.copyfile", fill_disk), pytest.raises(KeyboardInterrupt), as_client(workspace):
+        pass
+    with as_client(workspace):
+        assert texts(".") == {"log.txt": "mine\n", "data/rows.txt": "rows", **IMAGES}
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_the_clients_of_a_host_have_their_own_files_and_those_of_the_import(home, is_killed):
+    workspace = opened(home, inputs=["images"])
+    for number in (1, 2):
+        with as_client(workspace, hosts=9):
+            if number == 1:
+                Path("downloaded").write_text("for all")
+            for index in range(9):
+                folders.switch_client(config_of(index))
+                expected = {"downloaded": "for all", "log.txt": "mine\n", "data/rows.txt": "rows", **IMAGES}
+                if index in (3, 8) and number == 2:
+                    expected |= {"images/new/cache": str(index)}
+                if index == 5 and number == 2:
+                    expected |= {"log.txt": "mine\n5"}
+                assert texts(".") == expected
+                if index in (3, 8):
+                    write_files(Path(), {"images/new/cache": str(index)})
+                elif index == 5:
+                    with Path("log.txt").open("a") as log:
+                        log.write("5")
+                elif index == 6:
+                    shutil.rmtree("data")
+        if not is_killed:
+            close_workspace(workspace)
     close_workspace(workspace)
 
-    kept = home / "runs/one/client-files"
-    assert sorted(folder.name for folder in kept.iterdir()) == ["client-49", "client-7", "host-0"]
-    assert (kept / "client-49/data/cache").read_text() == "49"
+    assert texts(workspace.root) == {
+        "host-0/project/downloaded": "for all",
+        "client-3/project/images/new/cache": "3",
+        "client-5/project/log.txt": "mine\n55",
+        "client-8/project/images/new/cache": "8",
+    }
 
 
-@pytest.mark.parametrize("cause", ["absolute path", "no links", "crowded folder", "earlier release"])
-def test_a_file_that_stays_shared_is_named_once_another_client_reads_it(home, monkeypatch, cause):
-    def refuse(*_):
-        raise PermissionError
-
-    if cause == "no links":
-        monkeypatch.setattr(Path, "symlink_to", refuse)
-    if cause == "crowded folder":
-        monkeypatch.setattr(workspaces, "is_crowded", lambda _: True)
-    file = home / "cache" if cause == "absolute path" else Path("cache")
-    workspace = opened(home, is_private=cause != "earlier release")
-    with as_client(workspace):
-        file.write_text("0")
-        file.read_text()
-    assert workspace.warnings() == []
-
-    with as_client(workspace, 1):
-        file.read_text()
-
-    (warning,) = workspace.warnings()
-    assert warning.startswith(f"client-1 has read the same file that client-0 of {workspace.run} has written")
+def test_a_file_that_a_host_cannot_move_fails_the_next_client(home):
+    with as_client(opened(home), hosts=2):
+        folders.switch_client(config_of(0))
+        Path("open.log").touch()
+        with (
+            mock.patch("os.replace", side_effect=PermissionError),
+            pytest.raises(TrainerError, match="clientsPerPod: 1"),
+        ):
+            folders.switch_client(config_of(1))
 
 
-@pytest.mark.costly
-def test_the_clients_of_one_pod_have_their_own_folders(home, monkeypatch):
-    monkeypatch.setenv("HOME", str(home.parent))
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
-    monkeypatch.chdir(home)
-    folders.enter_workspace(config_of(0, hosts=2), None)
-    try:
+def test_the_clients_of_one_pod_have_their_own_files(home):
+    with as_process(home, HOME=str(home.parent), KUBERNETES_SERVICE_HOST="127.0.0.1"):
+        folders.enter_workspace(config_of(0, hosts=2))
         for index in (0, 1):
-            folders.switch_client(config_of(index), 1)
+            folders.switch_client(config_of(index))
             with Path("log.txt").open("a") as log:
                 log.write(str(index))
         assert Path("log.txt").read_text() == "mine\n1"
-    finally:
-        folders.leave_workspace()
 
 
-@pytest.mark.costly
-def test_a_trial_leaves_no_file_and_one_that_it_shares_is_named_by_the_run(home):
-    with chdir(home), folders.trial_folder(config_of(0)):
-        Path("cache").write_text("0")
-        (home / "shared").write_text("0")
-    assert not (home / "cache").exists()
+@pytest.mark.parametrize(("limit", "value"), [("MAX_FILES", 8), ("MAX_BYTES", 20)])
+def test_a_folder_that_is_too_large_names_what_to_list(home, monkeypatch, limit, value):
+    monkeypatch.setattr(listing, limit, value)
+    with pytest.raises(listing.TooLargeError, match=r'inputs: \["images"\]$'):
+        Workspace(home=str(home)).entries()
+    assert Workspace(home=str(home), inputs=["images"]).entries()
+    assert Workspace(home=str(home), data=["images"]).entries(["images"])
+
+
+@pytest.mark.parametrize("was_killed", [False, True])
+def test_a_run_of_0_5_keeps_its_clients_files_and_its_outputs_are_no_inputs(home, tmp_path, was_killed):
+    run = home / "runs/one"
+    (home / "net.py").write_text("corrected")
+    if was_killed:
+        digest = hashlib.sha256(bytes(run)).hexdigest()[:16]
+        (tmp_path / "cache/fedjob/work").mkdir(mode=0o700, parents=True)
+        mirror = tmp_path / f"cache/fedjob/work/.fedjob-work-{digest}-1/clients/client-0{home}"
+        write_files(mirror, {"cache": "0", "../../above": "up", "net.py": "old"})
+        (mirror / "images").symlink_to(f"/.{home}/images")
+    else:
+        kept = run / "client-files/client-0"
+        write_files(kept, {"cache": "0", "__parent__/__parent__/above": "up"})
+        (home / "cache").hardlink_to(kept / "cache")
+        line = ["cache", [1, (home / "cache").stat().st_mtime_ns], f"client-0 of {run}"]
+        (home / ".fedjob-outputs").write_text(f"{json.dumps(line)}\n")
 
     workspace = opened(home)
-    with as_client(workspace):
-        (home / "shared").read_text()
 
-    assert "client-0 of a trial has written" in workspace.warnings()[0]
+    with as_client(workspace):
+        assert [Path(name).read_text() for name in ("cache", "../../above", "net.py")] == ["0", "up", "corrected"]
+        assert not Path("images").is_symlink()
+        Path("cache").write_text("more")
+    with as_client(workspace, 1):
+        assert not Path("cache").exists()

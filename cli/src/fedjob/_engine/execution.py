@@ -23,7 +23,7 @@ from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import check_resumed, created, resumed, with_begun_values, with_certificate
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import TLS_CERT_VARIABLE, TLS_KEY_VARIABLE
-from fedjob._engine.working_folders import with_own_folders, working_folders
+from fedjob._engine.working_folders import working_folders
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.checkout import checked_out, git_of, kept_in, working_folder
 from fedjob._local.code import MODULES_FOLDER
@@ -85,7 +85,7 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
     check_requirements(job, code)
     if not keeps_traits:
         job = with_traits(job, code, working_folder(job, code, plan.home))
-    check_here(job, working_folder(job, code, plan.home))
+    check_here(job, working_folder(job, code, plan.home), code)
     if scripts_of(job.spec):
         from fedjob._cluster.code.script_reading import warn_of_missing_lines  # noqa: PLC0415 - only for a script
 
@@ -130,7 +130,7 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
         if plan.resume:
             warn_of_changes(resumed(wanted, folder, retries=plan.retries), wanted)
         else:
-            created(with_own_folders(wanted), folder, plan.home, plan.code.folder)
+            created(wanted, folder, plan.home, plan.code.folder)
     return wanted, code_path, start
 
 
@@ -148,8 +148,7 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
             inform(f"clients join with: {join_command(wanted, public_url(listening, plan.environment))}")
             for line in algorithm_hints(wanted):
                 inform(line)
-        shared_files: list[str] = []
-        with working_folders(folder, start, shared_files) as variables:
+        with working_folders(wanted, folder, start, code_path) as variables:
             settings = LocalSettings(
                 folder=folder.path.resolve(),
                 trainer_path=str(start),
@@ -159,7 +158,6 @@ def run_job(wanted: FederatedJob, plan: Plan, runner: Runner) -> FederatedJob:
                 environment={**_environment(plan), **variables},
             )
             job = supervise(folder, plan, runner, partial(execute, settings, runs=plan.runs, link=plan.link))
-        caution(shared_files)
         caution(omitted_parts)  # again, so that they stand beside the result
         return job
 

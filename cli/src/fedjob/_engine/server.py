@@ -43,6 +43,7 @@ from fedjob._engine.sessions import (
     session_summary,
     session_template,
 )
+from fedjob._engine.working_folders import working_folders
 from fedjob._errors import FedjobError, ManifestError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._local.http import request
@@ -285,9 +286,11 @@ class SessionServer:
                     self._record_progress(session_summary(number, job, metric_before), job.status)
                     show(job, earlier)
 
-                settings = replace(self._settings, folder=folder.path.resolve())
-                async with background(self._report_changes(), "reports"):
-                    job = await execute(settings, on_change, stopped=self._stopped)
+                with working_folders(folder.load(), folder, Path(self._settings.trainer_path), "") as variables:
+                    environment = {**self._settings.environment, **variables}
+                    settings = replace(self._settings, folder=folder.path.resolve(), environment=environment)
+                    async with background(self._report_changes(), "reports"):
+                        job = await execute(settings, on_change, stopped=self._stopped)
             self._record_progress(session_summary(number, job, metric_before), job.status)
         except FedjobError as error:
             self._message = str(error)

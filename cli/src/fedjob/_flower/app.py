@@ -207,14 +207,13 @@ class _AppRun:
             listening=listening,
             environment={**self._plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared)},
         )
-        shared_files: list[str] = []
-        with listening or ExitStack(), working_folders(folder, self._home, shared_files) as variables:
+        with listening or ExitStack(), working_folders(wanted, self._folder, self._home, "") as variables:
             train = partial(director.execute, replace(settings, environment={**settings.environment, **variables}))
             suffix = f"-stage-{stage}" if stage > 1 else ""
             job = supervise(folder, self._plan, self._runner, train, suffix=suffix)
         failures = director.failures
         counted = [f"the strategy went on without {len(failures)} of its replies"] if failures else []
-        caution([*request["warnings"], *shared_files, *counted, *failures[:MAX_WARNINGS]])
+        caution([*request["warnings"], *counted, *failures[:MAX_WARNINGS]])
         return job
 
     def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:

@@ -31,7 +31,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._numerics.tensors import Block
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.job_folder import MANIFEST_FILE, FolderError, check_format
-from fedjob_protocol._user_code.workspace import workspaces_of
+from fedjob_protocol._user_code.old_runs import killed_folders
 from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
     ROUND_LOG_NAME,
@@ -201,7 +201,7 @@ class RunFolder:
         """
         self.check_deletable()
         paths = [path for path in self.path.iterdir() if _RUN_FILES.fullmatch(path.name)]
-        paths += workspaces_of(self.path)  # of a run that was killed
+        paths += killed_folders(self.path)
         is_flower_run = any(self.path.glob("flower/stage-[0-9]*"))
         if is_flower_run:  # a Flower app may run several jobs, called stages
             paths.append(self.path / "flower")

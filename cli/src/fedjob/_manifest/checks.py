@@ -23,6 +23,7 @@ from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._build.config import declared_paths
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._validation.rules import local_problems
 from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES
@@ -30,7 +31,9 @@ from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._runtime.connection_strings import NO_DATABASE, is_connection_string
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_problem
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_protocol._user_code.listing import TooLargeError, matches
 from fedjob_protocol._user_code.scripts import find_script
+from fedjob_protocol._user_code.workspace import Workspace
 from fedjob_protocol.declaration import ENTRY_POINTS
 
 
@@ -40,15 +43,44 @@ def runnable(job: FederatedJob, code: Code, home: Path) -> tuple[FederatedJob, C
     folder = working_folder(job, code, home)
     check_requirements(job, code)
     job = with_traits(job, code, folder)
-    check_here(job, folder)
+    check_here(job, folder, code)
     return job, code, folder
 
 
-def check_here(job: FederatedJob, home: Path) -> None:
+def check_here(job: FederatedJob, home: Path, code: Code) -> None:
     """Raise `ManifestError` if a job, whose relative paths start at ``home``, cannot run on this machine."""
     if problems := problems_here(job) + _missing_files(job, home) + invalid_scripts(job, home):
         raise ManifestError(problems)
+    if problems := copy_problems(job, home, str(code.folder)):
+        raise ManifestError(problems)
     check_objects(filter(is_object_url, _locations(job).values()))
+
+
+def is_copied(job: FederatedJob) -> bool:
+    """Return whether a process on this machine runs the user's code, and so gets a copy of the job's folder."""
+    groups = job.spec.client_groups
+    has_trainer = any(group.trainer and not group.external for group in groups)
+    return has_trainer or bool(module_of(job.spec.strategy.name) or (groups[0].trainer and needs_evaluator(job)))
+
+
+def workspace_of(job: FederatedJob, home: Path, import_path: str) -> Workspace:
+    """Return what the processes of a job copy."""
+    inputs = job.spec.inputs or ()
+    return Workspace(home=str(home.resolve()), import_path=import_path, inputs=inputs, data=declared_paths(job.spec))
+
+
+def copy_problems(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
+    """Return why the processes of a job cannot get copies of its folder."""
+    if not is_copied(job):
+        return []
+    for position, pattern in enumerate(job.spec.inputs or ()):
+        if not matches(home, [pattern]):
+            return [Problem(f"spec.inputs[{position}]", f"there is no {home / pattern}; correct or remove the path")]
+    try:
+        workspace_of(job, home, import_path).entries()
+    except TooLargeError as error:
+        return [Problem("spec.inputs", str(error))]
+    return []
 
 
 def check_objects(urls: Iterable[str]) -> None:

@@ -6,7 +6,7 @@ from typing import Final
 
 from fedjob._errors import ManifestError
 from fedjob._local.processes import run_module
-from fedjob._manifest.checks import invalid_scripts, missing_paths, problems_here
+from fedjob._manifest.checks import copy_problems, invalid_scripts, missing_paths, problems_here, workspace_of
 from fedjob._observer import warn
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -35,12 +35,15 @@ def validated(job: FederatedJob, home: Path, import_path: str) -> list[Problem]:
     for demand in demands:
         warn(f"warning: a cluster refuses {demand}")
     local_problems += missing_paths(job, home)
+    if problems := copy_problems(job, home, import_path):
+        return [*local_problems, *problems]
+    (workspace,) = workspace_of(job, home, import_path).variables().values()
     first_group_by_trainer: dict[str, int] = {}
     for index, group in enumerate(job.spec.client_groups):
         if group.trainer and not is_script(group.trainer):  # importing a script would run it
             first_group_by_trainer.setdefault(group.trainer, index)
     for trainer, index in first_group_by_trainer.items():
-        process = run_module(TRIAL, "import", trainer, import_path, folder=home, task=f"importing {trainer}")
+        process = run_module(TRIAL, "import", trainer, folder=home, task=f"importing {trainer}", text=workspace)
         problem = Problem(f"spec.clientGroups[{index}].trainer", process.stderr)
         if process.returncode == NOT_INSTALLED:
             local_problems.append(problem)

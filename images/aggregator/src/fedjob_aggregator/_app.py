@@ -99,7 +99,7 @@ def create_service(
     Raises:
         FolderError: The folder cannot be used.
     """
-    own_class = import_own_class(settings.algorithm, settings.algorithm_path, os.environ)
+    own_class = import_own_class(settings.algorithm, settings.algorithm_path, os.environ, settings.folder.name)
     kernels = KernelChoice()
     name = settings.replica
     open_folder = CheckpointStore if name is None else open_replica

@@ -342,8 +342,7 @@ def _run(settings: Settings) -> NoReturn:
             simple_backend(settings.device)  # raises if a GPU is required and there is none
         else:
             set_identity(os.environ, settings.config)
-            config = with_code(settings.config, os.environ)
-            enter_workspace(config, settings.state_dir)
+            config = enter_workspace(with_code(settings.config, os.environ))
             _silence_statistics(config)
             hide_pandas(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)

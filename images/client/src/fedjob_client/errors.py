@@ -18,6 +18,7 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._packages import OUR_PACKAGES
 from fedjob_protocol._runtime.full_volumes import with_full_volume
+from fedjob_protocol._user_code.workspace import missing_input, with_users_paths
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK
 
 DOWNLOAD_ORIGINS: Final[dict[str, str]] = {}
@@ -170,7 +171,14 @@ def one_line(error: BaseException) -> str:
     words = " ".join(text.split())
     if len(words) > 2 * MESSAGE_END + len(" ... "):
         words = f"{words[:MESSAGE_END]} ... {words[-MESSAGE_END:]}"
+    words += input_hint(error)
     return f"{type(error).__name__}: {words}" if words else type(error).__name__
+
+
+def input_hint(error: BaseException) -> str:
+    """Return the end of a message about a file that the user has, but this process's copy of the job's folder lacks."""
+    name = missing_input(str(error)) if isinstance(error, FileNotFoundError) else None
+    return f" (the process's copy of the job's folder lacks {name}; list it in `inputs`)" if name else ""
 
 
 def explained(error: BaseException) -> str:
@@ -201,5 +209,5 @@ def _our_folders() -> tuple[str, ...]:
 
 def end_of_traceback(error: BaseException) -> str:
     """Return the end of a traceback, as long as a failure report allows."""
-    text = "".join(traceback.format_exception(error)).encode(errors="replace")
+    text = with_users_paths("".join(traceback.format_exception(error))).encode(errors="replace")
     return text[-MAX_TRACEBACK:].decode(errors="ignore")

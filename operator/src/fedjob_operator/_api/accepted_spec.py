@@ -14,7 +14,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document, Phase, dump
 
 ALWAYS: Final = re.compile(
-    r"spec\.(?:suspend|rounds|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
+    r"spec\.(?:suspend|rounds|inputs|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
     r"|roundPolicy\.deadlineSeconds|evaluation\.deadlineSeconds|clientGroups\[\d+\]\.replicas"
     r"|clientGroups\[\d+\]\.external\.members|clientState|commonMetadata|results)"
 )

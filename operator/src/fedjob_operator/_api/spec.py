@@ -479,6 +479,12 @@ class FederatedJobSpec(Message):
     code: CodeSpec | None = None
     """Files of your trainer, and the packages that it needs. May be corrected while the job is Pending, and code
     from Git until the job has `status.startTime`; later only after a failure. Default: trainers are in the images."""
+    inputs: Annotated[tuple[Annotated[str, Field(min_length=1, max_length=1024)], ...], Field(max_length=64)] | None = (
+        Field(default=None, exclude_if=is_absent)
+    )
+    """Large files and folders that your code only reads, as paths or patterns from the manifest's folder. In a local
+    job, each process works in a copy of that folder, which gets links to these. On a cluster it has no effect and sends
+    nothing: a pod finds such files in its image or on a volume. May be changed. Default: none."""
     object_store: ObjectStore | None = None
     """Credentials for object stores. Immutable. Default: the pod's credentials, such as its workload identity."""
     results: Results | None = Field(default=None, exclude_if=is_absent)

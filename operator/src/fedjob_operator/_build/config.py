@@ -33,6 +33,7 @@ from fedjob_protocol._messages.group_data import effective_data, united_paramete
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
 from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
@@ -104,6 +105,8 @@ def client_config(
         same_rows=str(overlap) if overlap else None,
         trainer=group.trainer,
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
+        inputs=(spec.inputs or ()) if trainer_path else (),
+        job_data=declared_paths(spec) if trainer_path and runs_own_code(spec, group) else (),
         args=group.args or (),
         torchrun_processes=group.torchrun_processes,
         clients=len(client_indices(job.status.layout)) if starts_script else None,
@@ -125,6 +128,14 @@ def client_config(
         hosts=len(hosted) if hosted else None,
         stateless=bool(group.stateless) and runs_own_code(spec, group) and not is_evaluator,
     )
+
+
+def declared_paths(spec: FederatedJobSpec) -> tuple[str, ...]:
+    """Return the paths of all data of a job, and of its initial model."""
+    paths: list[object] = [spec.model.init_from and spec.model.init_from.file]
+    for data in filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups))):
+        paths += [data.path, *map((data.parameters or {}).get, TEST_PATHS)]
+    return tuple(dict.fromkeys(path for path in paths if path and isinstance(path, str)))
 
 
 def server_config(job: FederatedJob, *, digest: str, model_url: str | None = None, **local: str | None) -> ClientConfig:

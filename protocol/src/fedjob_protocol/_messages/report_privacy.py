@@ -29,7 +29,6 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
         Notice.DATA_CHANGED,
         Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,
-        Notice.SHARED_FILE,
     }
 )
 """Facts that tell no value of an update, metric or statistic, so masks allow them, but that may depend on the data.

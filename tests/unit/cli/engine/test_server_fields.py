@@ -38,6 +38,7 @@ HONOURED = {
     "roundPolicy.onQuorumLoss": "Fail",
     "roundPolicy.onSilence": "LeaveOut",
     "minClients": "4",
+    "inputs": "[images]",
     "joinWaitSeconds": "7",
     "lateJoiners": "Refuse",
     "startupDeadlineSeconds": "700",

@@ -16,13 +16,12 @@ from fedjob_client.errors import TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Stateful
 from fedjob_protocol._codes.errors import Refusal
-from fedjob_protocol._user_code.workspace import create_workspace
 from tests.support.hosted import a_host_config, alone, initial_model, state_files, trained
-from tests.support.waiting import WAIT_SECONDS, async_wait_until, wait_until
+from tests.support.waiting import WAIT_SECONDS, async_wait_until
 from tests.unit.client.builders import a_config
 from tests.unit.client.host.test_clients import BASE, Counter, Generating, Seeding, Stateless
 from tests.unit.client.tasks import test_runner
-from tests.unit.client.test_working_folders import as_client
+from tests.unit.client.test_working_folders import as_client, opened
 
 
 @pytest.fixture(autouse=True)
@@ -103,28 +102,11 @@ def test_a_trainer_with_state_fails_each_time(trainer, finding, tmp_path):
 def test_a_trainer_that_writes_into_its_working_folder_fails_each_time(tmp_path):
     home = tmp_path.resolve() / "project"
     home.mkdir()
-    with as_client(create_workspace(home, tmp_path / "root", home / "run"), 1, hosts=2):
+    with as_client(opened(home), 1, hosts=2):
         host = last_host(a_host_config(Writing, stateless=True), tmp_path / "state")
         for index in (1, 1, 0):
             with pytest.raises(TrainerError, match="writes last into its working folder"):
                 train(host, index)
-
-
-class Watched(Stateless):
-    def value(self, config):
-        Path(os.environ["HOME_OF_TEST"], f"notes-{config.round}").touch()
-        wait_until(Path(f"notes-{config.round}").exists, "the user's new file")
-        return 1
-
-
-@pytest.mark.costly
-def test_a_file_that_the_user_adds_during_a_training_is_no_state(tmp_path):
-    home = tmp_path.resolve() / "project"
-    home.mkdir()
-    os.environ["HOME_OF_TEST"] = str(home)
-    with as_client(create_workspace(home, tmp_path / "root", home / "run"), 1, hosts=2):
-        host = last_host(a_host_config(Watched, stateless=True), tmp_path / "state")
-        assert train(host, 1, number=1) == train(host, 1, number=2)
 
 
 @pytest.fixture

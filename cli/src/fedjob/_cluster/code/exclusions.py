@@ -13,7 +13,8 @@ from typing import Final
 
 from pathspec import GitIgnoreSpec
 
-from fedjob_protocol._user_code.outputs import read_outputs
+from fedjob_protocol._user_code.listing import COPIES_FOLDER, PRIVATE_MARKERS, is_environment
+from fedjob_protocol._user_code.old_runs import old_outputs
 
 SETTINGS: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".json", ".toml", ".txt", ".yaml", ".yml"})
 """Suffixes of configuration files, which may be sent with the code."""
@@ -36,14 +37,6 @@ _ASSIGNMENT: Final = rb"(?im)(password|passwd|secret|(secret|api|access)[_-]?key
 _IN_CODE: Final = re.compile(_ASSIGNMENT + rb"""["']?\]? *(: *str *)?[:=] *["'][^\s"'{$<]{8,}["']""")
 _IN_SETTINGS: Final = re.compile(_ASSIGNMENT + rb"""["']? *[:=] *["']?[^\s"'{$<]{6}""")
 """These two match ``password = "…"`` and its kin, but no placeholder that starts with ``{``, ``$`` or ``<``."""
-_PRIVATE_MARKERS: Final = (
-    "serve/lock",
-    "party.key",
-    "_federation/site.json",
-    "_used_rows.sqlite",
-    "_fingerprints",
-)
-"""Files by which the folder of a hub and the state folder of a site are known."""
 
 
 class Why(StrEnum):
@@ -83,7 +76,7 @@ class Exclusions:
     def __init__(self, folder: Path, data: Iterable[Path]) -> None:
         self._folder = folder
         self._data = set(data) - {folder, *folder.parents}  # a data path of "." must not turn every file into data
-        self._outputs = read_outputs(folder)
+        self._outputs = old_outputs(folder)
         self._patterns: dict[Path, GitIgnoreSpec] = {}
         self._git_root = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
         if self._is_ignored(folder):  # then it is no part of that repository
@@ -102,11 +95,11 @@ class Exclusions:
             return Why.SECRET
         if not target.is_relative_to(self._folder):
             return Why.LINK
-        if any(map(_is_environment, steps)):
+        if any(map(is_environment, steps)):
             return Why.ENVIRONMENT
         if not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps):
             return Why.RUNS
-        if path in self._outputs:  # it may hold one client's data
+        if path in self._outputs or any(step.name == COPIES_FOLDER for step in steps):  # it may hold one client's data
             return Why.RUNS
         if self._is_ignored(path):
             return Why.IGNORED
@@ -172,11 +165,6 @@ def _steps(top: Path, path: Path) -> list[Path]:
     return [*reversed(path.parents), path][len(top.parts) :]
 
 
-def _is_environment(path: Path) -> bool:
-    is_known = path.name in {".git", ".ipynb_checkpoints", "__pycache__", "node_modules", "site-packages"}
-    return is_known or any(os.path.lexists(path / marker) for marker in ("pyvenv.cfg", "conda-meta"))
-
-
 def _is_private_folder(path: Path) -> bool:
     holds_hubs = path.name == "federations" and not any(path.glob("*.py"))
-    return holds_hubs or any(os.path.lexists(path / marker) for marker in _PRIVATE_MARKERS)
+    return holds_hubs or any(os.path.lexists(path / marker) for marker in PRIVATE_MARKERS)

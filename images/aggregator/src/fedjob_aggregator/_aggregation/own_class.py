@@ -13,6 +13,7 @@ from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._steps.loading import extend_path, import_class
 from fedjob_protocol._user_code.folder import enter_code_folder
 from fedjob_protocol._user_code.settings import has_code
+from fedjob_protocol._user_code.workspace import Workspace
 
 _log = logging.getLogger(__name__)
 
@@ -36,15 +37,19 @@ class OwnClass:
             raise Refusal(ErrorCode.BAD_REQUEST, self.problem)
 
 
-def import_own_class(reference: str | None, path: str | None, environment: Mapping[str, str]) -> OwnClass:
-    """Import the class at the start, from the job's submitted code or from ``path``."""
+def import_own_class(
+    reference: str | None, path: str | None, environment: Mapping[str, str], name: str = "aggregator"
+) -> OwnClass:
+    """Import the class at the start, from the job's submitted code or from ``path``. ``name`` names a local copy."""
     if reference is None or not module_of(reference):
         return OwnClass()
     try:
         import_path = enter_code_folder(environment) if has_code(environment) else path
+        if workspace := Workspace.read(environment):
+            import_path = workspace.in_copy(workspace.enter(name, workspace.data), path or "")
         extend_path(import_path)
         import_class(reference)
-    except (Refusal, ValueError) as error:
+    except (OSError, Refusal, ValueError) as error:
         _log.exception("cannot import %s", reference)
         return OwnClass(reference=reference, problem=error.detail if isinstance(error, Refusal) else str(error))
     return OwnClass(reference=reference)

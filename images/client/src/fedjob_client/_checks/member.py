@@ -7,6 +7,7 @@ record of the rows that its jobs have used does not change. The argument ``state
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import chdir
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +16,7 @@ from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._checks.spending import Plan, read_plan, spending
 from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
-from fedjob_client._files.folders import trial_folder
+from fedjob_client._files.folders import has_own_code, in_copy, site_workspace, trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy
@@ -68,8 +69,17 @@ def site_values(
         if config.trainer or config.site_algorithm.name not in STRATEGIES:
             return [NOT_TRIED]
         config = config.model_copy(update={"device": Device.CPU})  # only the pod has a GPU
-    with trial_folder(config):
+    if not has_own_code(config):
         return _tried(site, config, manifest, state)
+    here = Path.cwd()
+    with trial_folder(config, workspace=site_workspace(site)):
+        manifest = here / manifest if isinstance(manifest, Path) else manifest
+        return _tried(site, in_copy(config), manifest, lambda: _state_from(here, state))
+
+
+def _state_from(folder: Path, state: Callable[[], Path]) -> Path:
+    with chdir(folder):
+        return state().absolute()
 
 
 def _tried(

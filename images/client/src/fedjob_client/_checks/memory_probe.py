@@ -16,7 +16,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_client._files.folders import trial_folder
+from fedjob_client._files.folders import in_copy, trial_folder
 from fedjob_client.settings import Settings, prepare_environment
 from fedjob_protocol._messages.memory_probe import CONTEXT_BYTES, Need, NeedQuestion
 from fedjob_protocol._runtime.gpu_pool import trial_variables
@@ -126,7 +126,7 @@ def main() -> None:
     question = NeedQuestion.model_validate_json(sys.stdin.read())
     os.environ.update(trial_variables(os.environ, question.gpus, question.config.torchrun_processes))
     with redirect_stdout(sys.stderr), trial_folder(question.config):
-        need = measure(question)
+        need = measure(question.model_copy(update={"config": in_copy(question.config)}))
     sys.stdout.write(f"\n{need.model_dump_json(by_alias=True)}\n")  # a trainer's own output may lack its last newline
 
 

@@ -10,12 +10,13 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
+from dataclasses import replace
 from multiprocessing.connection import Connection
 from typing import TYPE_CHECKING, Any, Final
 from unittest.mock import patch
 
 from fedjob_client._checks.leaks import Order, Outcome
-from fedjob_client._files.folders import trial_folder
+from fedjob_client._files.folders import in_copy, trial_folder
 from fedjob_client.errors import ClientError
 from fedjob_protocol._runtime.environment import HASH_SEED_VARIABLE
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
@@ -110,7 +111,7 @@ def _work(sender: Connection, pair: "Pair", clients: tuple[int, ...], watches: b
     for stream in range(3):  # standard input, output and error; `fedjob try` has shown the trainer's output once
         os.dup2(nothing, stream)
     with trial_folder(pair.config):
-        order = train_in_order(pair, clients, watches=watches)
+        order = train_in_order(replace(pair, config=in_copy(pair.config)), clients, watches=watches)
     sender.send(order)
 
 

@@ -15,7 +15,7 @@ from pydantic import Field
 
 from fedjob_client._checks.proposals import proposed_ignore, proposed_roles
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._files.folders import has_own_code, trial_folder
+from fedjob_client._files.folders import in_copy, trial_folder
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.without_pandas import hide_pandas
@@ -195,8 +195,8 @@ def main() -> None:
         with redirect_stdout(sys.stderr):
             request = Request.model_validate_json(sys.stdin.buffer.read())
             hide_pandas(*request.clients)
-            with trial_folder(max(request.clients, key=has_own_code, default=None)):
-                result = run(request)
+            with trial_folder(*request.clients):
+                result = run(request.model_copy(update={"clients": tuple(map(in_copy, request.clients))}))
     except (ClientError, AlgorithmError) as error:
         sys.exit(str(error))
     sys.stdout.write(result.model_dump_json(by_alias=True, ensure_ascii=True))

@@ -7,7 +7,7 @@ to its loop, trains nothing, and fills the folder in its argument.
 import os
 import sys
 
-from fedjob_client._files.folders import trial_folder
+from fedjob_client._files.folders import in_copy, trial_folder
 from fedjob_client.errors import ClientError
 from fedjob_client.settings import Settings, prepare_environment
 from fedjob_protocol.config import ClientConfig
@@ -20,6 +20,7 @@ def export(config: ClientConfig, folder: str) -> None:
     from fedjob_client._training.wrappers import script_of  # noqa: PLC0415
 
     with trial_folder(config):
+        config = in_copy(config)
         job = TrainerLoader(config, Settings()).load(config)
         script = script_of(job.trainer)
         assert script is not None

@@ -9,21 +9,32 @@ import os
 import sys
 import tempfile
 import time
-from contextlib import redirect_stdout
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from fedjob_client._checks.leaks import Verdict, judge, unknown
 from fedjob_client._checks.orders import Orders, UnfinishedError
-from fedjob_client._files.folders import trial_folder
+from fedjob_client._files.folders import import_path_in_copy, in_copy, trial_folder
 from fedjob_client._lifecycle.identity import VARIABLES
-from fedjob_client.errors import ArchitectureError, ClientError, DataError, SettingsError, TrainerError, explained
+from fedjob_client.errors import (
+    ArchitectureError,
+    ClientError,
+    DataError,
+    SettingsError,
+    TrainerError,
+    explained,
+    input_hint,
+)
 from fedjob_client.settings import prepare_environment, read_config
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.process import log_to_stderr
+from fedjob_protocol._user_code.workspace import Workspace, with_users_paths
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 
@@ -43,17 +54,19 @@ SET_ORDER: Final = (
 
 
 def main() -> None:
-    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER FOLDER``.
+    """Call a trainer, or only import it: ``json|text HYPERPARAMETERS OPTIONS`` or ``import TRAINER``.
 
-    Hyperparameters and options are the names of environment variables that hold JSON.
+    Hyperparameters and options are the names of environment variables that hold JSON. An import reads its
+    `Workspace` from standard input.
     """
     log_to_stderr("warning")
     prepare_environment(os.environ)
     config = read_config(os.environ)
     match sys.argv[1:]:
-        case ["import", trainer, folder]:
-            with trial_folder(None):
-                code = _import(trainer, folder)
+        case ["import", trainer]:
+            workspace = Workspace(**json.load(sys.stdin))
+            with trial_folder(workspace=workspace):
+                code = _import(trainer, import_path_in_copy(workspace.import_path))
             sys.exit(code)
         case ["text", training, options] if config:
             _try(config, *_read(training, options))
@@ -93,25 +106,39 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
     check = None if is_script(config.trainer) else options.leaks  # a script has a process of its own
     began = time.monotonic()
     orders = Orders(check.libraries) if check else None
-    with trial_folder(config) as shared_files:
-        trial = _run_steps(config, training, options)
+    with trial_folder(config, *filter(None, [options.evaluator])), _showing_users_files():
+        moved = {name: in_copy(other) for name in ("evaluator", "host") if (other := getattr(options, name))}
+        trial = _run_steps(in_copy(config), training, options.model_copy(update=moved))
     results = trial.results
     has_trained = bool(trial.base)
     if check and orders and has_trained:
         warning = _check_leaks(orders, check, trial, began)
         if warning:
             results["warning"] = warning
-    warnings = [*results.get("warning", "").splitlines(), *shared_files]
+    warnings = results.get("warning", "").splitlines()
     if results.get("constants") and options.neighbour:
         from fedjob_client._checks.script_model import check_buffers  # noqa: PLC0415 - imports NumPy
 
         with trial_folder(options.neighbour):
-            check_buffers(options.neighbour, trial.base, training)
+            check_buffers(in_copy(options.neighbour), trial.base, training)
     if warnings:
         results["warning"] = "\n".join(warnings)
     for line in warnings:
         print(f"warning: {line}", file=sys.stderr)
     return results
+
+
+@contextmanager
+def _showing_users_files() -> Iterator[None]:
+    """Write an error's traceback while the copy with its lines exists."""
+    try:
+        yield
+    except Exception as error:
+        if hint := input_hint(error):
+            error.add_note(hint.strip())
+        text = with_users_paths(traceback.format_exc())
+        sys.excepthook = lambda *_: sys.stderr.write(text)
+        raise
 
 
 def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float) -> str | None:

@@ -23,7 +23,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_client._files.folders import has_own_code
+from fedjob_client._files.folders import has_own_code, site_workspace
 from fedjob_client._gpu import requested_gpus
 from fedjob_client._policy.data_files import data_version
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
@@ -48,7 +48,7 @@ from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE
-from fedjob_protocol._user_code.workspace import close_workspace, create_workspace, restore_files, run_root
+from fedjob_protocol._user_code.workspace import close_workspace, open_workspace
 from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
 from fedjob_protocol.wire import printable
 
@@ -323,19 +323,14 @@ async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
     if mandate.pods or mandate.analysis.code or not has_own_code(mandate.config):
         yield {}
         return
-    folder = mandate.folder.resolve()
-    workspace = create_workspace(Path.cwd(), run_root(folder, mandate.config.job_uid), folder)
-    await asyncio.to_thread(restore_files, workspace)
+    workspace = await asyncio.to_thread(open_workspace, site_workspace(launch.policy), mandate.folder)
     try:
         yield workspace.variables()
     finally:
-        for warning in workspace.warnings():
-            _log.warning("job %s: %s", launch.name, warning)
         try:
-            for note in await asyncio.to_thread(close_workspace, workspace):
-                _log.info("job %s: %s", launch.name, note)
+            await asyncio.to_thread(close_workspace, workspace)
         except OSError as error:
-            _log.warning("job %s: cannot collect its files, which stay in %s: %s", launch.name, workspace.root, error)
+            _log.warning("job %s: cannot delete the copy in %s: %s", launch.name, workspace.root, error)
 
 
 async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]) -> int | None:

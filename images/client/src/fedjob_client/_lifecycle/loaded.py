@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from fedjob_client._differential.tables import check_preparation
-from fedjob_client._files.folders import end_turn, switch_client
+from fedjob_client._files.folders import switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
 from fedjob_client._lifecycle.model_signature import MeaningTracker
@@ -210,7 +210,7 @@ class Loaded:
     ) -> Result:
         self.watched = WatchedTraining()
         set_identity(os.environ, self.config)
-        switch_client(self.config, step[0] if step else None)
+        switch_client(self.config)
         try:
             self._begin(step, columns, preparation)
             with self.keeper.running():
@@ -223,7 +223,6 @@ class Loaded:
             raise
         finally:
             self.keeper.end()
-            end_turn()
 
     def call_alone(
         self,

@@ -18,7 +18,6 @@ from typing import Final
 
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._files.folders import has_read_shared_file
 from fedjob_client._lifecycle.data_files import MAX_LISTED_FILES, DataFiles
 from fedjob_client._lifecycle.source_code import Sources, code_folders, read_script, read_sources
 from fedjob_client._policy.job_columns import column_filter, names_outcome
@@ -103,8 +102,6 @@ class ProvenanceTracker:
         notices = report.notices or ()
         if self._has_changed:
             notices += (Notice.DATA_CHANGED,)
-        if not self._is_member and has_read_shared_file():
-            notices += (Notice.SHARED_FILE,)
         return report.model_copy(update={**vars(self.told), "notices": notices or None})
 
     def _note_change(self) -> None:

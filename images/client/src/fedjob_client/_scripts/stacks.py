@@ -10,7 +10,7 @@ from traceback import FrameSummary, format_list
 from typing import Final
 
 from fedjob_client.errors import _is_users, _our_folders
-from fedjob_protocol._user_code.workspace import outside_mirror
+from fedjob_protocol._user_code.workspace import with_users_paths
 
 _DUMPED_FRAME: Final = re.compile(r'File "(.*)", line (\d+) in (.*)')
 
@@ -26,7 +26,7 @@ def script_frames(frames: Iterable[FrameSummary]) -> list[FrameSummary]:
     """Leave out the frames of fedjob, and those that start the script."""
     kept = [frame for frame in frames if not frame.filename.startswith((*_our_folders(), "<frozen "))]
     for frame in kept:
-        frame.filename = outside_mirror(frame.filename)
+        frame.filename = with_users_paths(frame.filename)
     return kept
 
 

@@ -12,7 +12,6 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import NoReturn
 
-from fedjob_client._files.watch import watch_script
 from fedjob_client._reproducibility.library_seeds import make_secret, prepare_libraries
 from fedjob_client._scripts import shared_memory
 from fedjob_client.data.dataset import seed_torch
@@ -41,9 +40,8 @@ def main() -> NoReturn:
 
 def _run_script() -> NoReturn:
     del sys.argv[0]
-    file, *folders = watch_script([sys.argv[0], *launch().folders])
-    sys.argv[0] = file
-    sys.path[:0] = [str(Path(file).parent), *folders]
+    file = sys.argv[0]
+    sys.path[:0] = [str(Path(file).parent), *launch().folders]
     # All clients get the same seed, so that they create the same frozen weights and the same split of common data.
     seed_training(launch().context.seed)
     prepare_libraries(launch().context.seed)

@@ -35,8 +35,6 @@ MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
     "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
     "values to about 1",
-    Notice.SHARED_FILE: "the code at {} has read a file that another client, a check or an earlier run has written, so "
-    "clients may train on the same data; the log names it: delete it, and put the client's index into its name",
     Notice.TENSORS_MISSING: "the model lacks tensors that training changes at {}, whose log names them; to share them, "
     "start a new job from this model with spec.model.initFrom",
 }
