@@ -112,17 +112,6 @@ def test_code_that_an_unknown_image_may_have_need_not_be_sent(cluster, home, idl
     assert "code" not in cluster.job(home, "walk")["spec"]
 
 
-def test_the_job_that_continues_a_failed_one_has_a_copy_of_its_code(cluster, home, where, folder):
-    policy = {"maxAttempts": 1, "onQuorumLoss": "Fail"}
-    job = fedjob.Job.from_yaml(a_project(folder, training={"parameters": {"breaksAt": 2}}, roundPolicy=policy))
-    failed = job.submit(code=True, **where)
-    cluster.until_phase(home, "walk", "Failed")
-    code = failed.resume(wait=False).spec.code
-    cluster.until_phase(home, "walk-2", "Complete")
-    cluster.delete(home, "walk")
-    wait_until(lambda: list(maps(cluster, home)) == [code.config_map], "the collector")
-
-
 def test_a_custom_image_keeps_its_trainer_unless_code_is_asked_for(where, idle, stock):
     def code_of(job, **options):
         return job.submit(replace=True, **options, **where).spec.code

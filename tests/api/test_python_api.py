@@ -38,17 +38,18 @@ def test_a_job_is_stopped_opened_again_and_resumed(cluster, home, where, folder)
 
 def test_a_submitted_job_gives_the_results_of_a_local_run(where, tmp_path):
     job = fedjob.Job.from_dict(a_job("j", rounds=2))
-    remote, local = job.submit(**where), job.run(tmp_path / "run")
-    assert remote.wait().digest == local.digest
+    remote, local = job.replace("spec.rounds=1").submit(**where), job.run(tmp_path / "run")
+    assert remote.wait().resume("spec.rounds=2", wait=True).digest == local.digest
     assert remote.predict([[1, 0, 0]]) == local.predict([[1, 0, 0]])
 
 
-def test_a_failure_has_the_traceback_and_continues_in_a_new_job(cluster, home, where, folder):
+def test_a_failure_has_the_traceback_and_is_not_resumed_with_other_parameters(cluster, home, where, folder):
     cluster.submit(home, a_steered_job("j", folder, parameters={"fail": 1}, roundPolicy={"maxAttempts": 1}))
     with pytest.raises(fedjob.JobFailedError) as failure:
         fedjob.open("j", **where).wait()
     assert 'raise ValueError("the sensor' in failure.value.traceback
-    assert failure.value.run.resume("spec.model.parameters.fail=-1", wait=True).name == "j-2"
+    with pytest.raises(fedjob.ManifestError, match="fail: cannot be changed"):
+        failure.value.run.resume("spec.model.parameters.fail=-1")
 
 
 def test_data_that_stay_behind_are_named(where, tmp_path):

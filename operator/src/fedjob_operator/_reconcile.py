@@ -224,8 +224,7 @@ class Reconciler:
                 self._last_write = loop.time()
                 self.on_change(self._job, job.status)
                 if has_ended(job.status) and not has_ended(decision.status):
-                    # Further edits apply to a job that goes on, and the answers about its end do not.
-                    self._must_read = True
+                    # The answers about its end do not apply to a job that goes on.
                     await self._performer.close()
                     self._begin()
                 continue

@@ -6,15 +6,17 @@ Both only edit the job, as ``kubectl`` would. The operator reopens it.
 from collections.abc import Sequence
 
 from fedjob._cluster.client import Cluster
+from fedjob._cluster.code.config_map import FILES_ANNOTATION
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import ManifestError, UsageError
 from fedjob._manifest.reading import check_document
 from fedjob_operator._adapters.kube.documents import JOBS
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import has_ended
 from fedjob_operator._api.types import Document, Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.lifecycle.reopening import RESUME, edit_problems, obstacle
+from fedjob_operator._core.lifecycle.reopening import RESUME, asks_for_training, cluster_obstacle, edit_problems
 
 
 def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
@@ -24,7 +26,8 @@ def resume_job(source: ClusterJob, overrides: Sequence[str]) -> Document:
     spec = check_document(document, (*overrides, "spec.suspend=false")).spec
     if problems := problems_of(job, spec):
         raise ManifestError(problems)
-    if job.status.phase is Phase.FAILED and (cause := obstacle(job.status, spec)):
+    is_asked = job.status.phase is Phase.FAILED or (has_ended(job.status) and asks_for_training(job.spec, spec))
+    if is_asked and (cause := cluster_obstacle(job, spec)):
         raise UsageError(f"job {source.name} cannot go on: {cause}; see fedjob describe {source.target}")
     return edit(source.cluster, job, spec)
 
@@ -36,11 +39,14 @@ def problems_of(job: FederatedJob, spec: FederatedJobSpec) -> list[Problem]:
     return edit_problems(job, spec.model_copy(update={"code": job.spec.code}))
 
 
-def edit(cluster: Cluster, job: FederatedJob, spec: FederatedJobSpec, *, dry_run: bool = False) -> Document:
-    """Give a job a spec, and ask for it to go on if it has failed."""
-    metadata: Document = {"uid": job.metadata.uid}
+def edit(
+    cluster: Cluster, job: FederatedJob, spec: FederatedJobSpec, *, files: Sequence[str] = (), dry_run: bool = False
+) -> Document:
+    """Give a job a spec, with the files of any new code, and ask for it to go on if it has failed."""
+    annotations: Document = {FILES_ANNOTATION: "\n".join(files)} if files else {}
     if job.status.phase is Phase.FAILED:
-        metadata["annotations"] = {RESUME: dump(job.status).get("completionTime")}
+        annotations[RESUME] = dump(job.status).get("completionTime")
+    metadata = {"uid": job.metadata.uid, "annotations": annotations}
     patch = {"metadata": metadata, "spec": _merge_patch(dump(job.next_spec), dump(spec))}
     query = {"dryRun": "All"} if dry_run else {}
     return cluster.request("PATCH", cluster.path(JOBS, job.metadata.name), patch, fieldValidation="Strict", **query)

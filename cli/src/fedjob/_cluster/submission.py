@@ -126,7 +126,7 @@ def _continue_earlier(
         raise ClusterError(f"{refusal.message} (it cannot go on with this manifest: {cause})", reason=refusal.reason)
     inform(f"job {earlier.metadata.name} goes on after round {max(earlier.status.rounds.committed, 0)}")
     with stored(cluster, archive, document) if archive and not options.dry_run else nullcontext():
-        return edit(cluster, earlier, spec, dry_run=options.dry_run)
+        return edit(cluster, earlier, spec, files=archive.files if archive else (), dry_run=options.dry_run)
 
 
 def _as_submitted(spec: FederatedJobSpec) -> FederatedJobSpec:

@@ -69,11 +69,15 @@ def test_only_overrides_change_a_resumed_run():
 
 
 @pytest.mark.parametrize(
-    ("phase", "code", "text"), [(Phase.COMPLETE, 0, "is complete"), (Phase.FAILED, 2, "has failed")]
+    ("phase", "reason", "code", "text"),
+    [
+        (Phase.COMPLETE, "RoundsCompleted", 0, "is complete"),
+        (Phase.FAILED, "SealBroken", 2, "SealBroken, which is final"),
+    ],
 )
-def test_a_finished_run_is_not_started(plans, phase, code, text):
+def test_a_finished_run_is_not_started(plans, phase, reason, code, text):
     fedjob("run job.yaml")
-    FOLDER.job_file.write_text(json.dumps(dump(FOLDER.load()) | {"status": {"phase": phase}}))
+    FOLDER.job_file.write_text(json.dumps(dump(FOLDER.load()) | {"status": {"phase": phase, "reason": reason}}))
     assert text in fedjob("resume runs/job", code)
     assert len(plans) == 1
     fedjob("delete runs/job --yes", 0)

@@ -224,7 +224,7 @@ def delete_command(target: str, yes: bool, cluster: "Cluster | None") -> None:
 @OVERRIDES
 @ON_CLUSTER
 def resume_command(target: str, overrides: tuple[str, ...], cluster: "Cluster | None") -> None:
-    """Continue a job that was stopped, was interrupted or has failed.
+    """Continue a stopped, interrupted or failed job.
 
     A local run continues in this terminal, with the settings and options that it ran with, and with the exit codes of
     `fedjob run`. Its manifest is not read again; use --set for changes. Set any environment variables as before.

@@ -82,7 +82,7 @@ def check_rights(cluster: Cluster) -> None:
 
 @contextmanager
 def stored(cluster: Cluster, archive: Archive, job: Document) -> Iterator[None]:
-    """Store code for the job that the block creates. Afterwards the job owns it, or it is deleted."""
+    """Store code for the job that the block creates or edits. Afterwards the job owns it, or it is deleted."""
     job_name = job["metadata"]["name"]
     name = job["spec"]["code"]["configMap"]
     document = {
@@ -125,6 +125,6 @@ def _owner(cluster: Cluster, job_name: str, config_map_name: str) -> Document | 
         if error.reason == "NotFound":
             return None
         raise
-    if job.spec.code is None or job.spec.code.config_map != config_map_name:
+    if job.next_spec.code is None or job.next_spec.code.config_map != config_map_name:
         return None
     return {"apiVersion": API_VERSION, "kind": KIND, "name": job_name, "uid": job.metadata.uid}

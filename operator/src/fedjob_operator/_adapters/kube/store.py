@@ -134,6 +134,8 @@ class KubeJobStore:
         # them again forever.
         metadata = ObjectMeta.model_validate(meta(document), by_alias=True, by_name=False)
         self.job = job.model_copy(update={"metadata": metadata, "status": status})
+        if job.ignored_edits and status.accepted_spec != job.status.accepted_spec:  # they apply to a job that goes on
+            self.job = parse({**document, "status": dump(status)})
         return self.job
 
     async def delete(self, job: FederatedJob) -> None:

@@ -17,6 +17,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus, has_ended, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
+from fedjob_operator._core.lifecycle.upgrade import why_refused
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
 from fedjob_operator._core.scheduling.startup import resume, without_attempt
 from fedjob_operator._core.state.conditions import TERMINAL, describe, is_finished, set_condition, without_pods
@@ -60,6 +61,11 @@ def obstacle(status: FederatedJobStatus, spec: FederatedJobSpec) -> str | None:
     return f"it has ended with {reason}, which is final"
 
 
+def cluster_obstacle(job: FederatedJob, spec: FederatedJobSpec) -> str | None:
+    """Return the `obstacle` of a job on a cluster, or the refusal of a spec that an earlier release has accepted."""
+    return obstacle(job.status, spec) or why_refused(job.model_copy(update={"spec": spec}))
+
+
 def _limit(status: FederatedJobStatus, spec: FederatedJobSpec) -> str | None:
     """Return the limit that leaves no further round, with its remedy."""
     ending = completion(spec, status)
@@ -94,7 +100,7 @@ def goes_on(job: FederatedJob) -> bool:
         return False
     accepted = FederatedJobSpec.model_validate_json(status.accepted_spec)
     is_asked = _is_resumed(job) or asks_for_training(accepted, job.next_spec)
-    return is_asked and obstacle(status, job.next_spec) is None
+    return is_asked and cluster_obstacle(job, job.next_spec) is None
 
 
 def _is_resumed(job: FederatedJob) -> bool:
@@ -159,7 +165,7 @@ def with_resume_hint(context: Context, status: FederatedJobStatus) -> FederatedJ
     failure = status.condition(ConditionType.FAILED)
     if failure is None or status.model is None or not context.platform.has_containers:
         return status
-    if obstacle(describe(job, status), job.spec):
+    if cluster_obstacle(job.model_copy(update={"status": describe(job, status)}), job.spec):
         return status
     command = f"fedjob resume {job.metadata.name} -n {job.metadata.namespace}"
     hint = f"; `{command}` continues after round {status.model.round}"

@@ -11,7 +11,7 @@ from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.acceptance import spec_drift
 from fedjob_operator._core.lifecycle.corrections import with_correction
-from fedjob_operator._core.lifecycle.reopening import obstacle
+from fedjob_operator._core.lifecycle.reopening import cluster_obstacle
 from fedjob_operator._core.state.conditions import is_finished, with_warning
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import MAX_MESSAGE
@@ -54,7 +54,7 @@ def _with_edit_warning(job: FederatedJob, status: FederatedJobStatus) -> Federat
 
 def _edit_message(job: FederatedJob) -> str:
     fields = shortened(job.ignored_edits, _MAX_FIELDS)[: MAX_MESSAGE // 2]
-    if job.next_spec != job.spec and (cause := obstacle(job.status, job.next_spec)):
+    if job.next_spec != job.spec and (cause := cluster_obstacle(job, job.next_spec)):
         return f"the edit of {fields} has no effect, since the job cannot go on: {cause}"
     return (
         f"the edit of {fields} has no effect: the job and its results follow status.acceptedSpec; "

@@ -92,6 +92,7 @@ def test_a_failed_job_stays_failed_after_other_edits_and_earlier_requests(reques
     ("builder", "reason", "cause"),
     [
         (COMPLETE, Reason.CONVERGED, "Converged"),
+        (COMPLETE.having(data={"name": "digits"}), Reason.ROUNDS_COMPLETED, "spec.data.partition"),
         (COMPLETE, Reason.SEPARATION, "Separation"),
         (COMPLETE, Reason.MODEL_UNCHANGED, "ModelUnchanged"),
         (IN_ROUND, Reason.SEAL_BROKEN, "SealBroken"),
@@ -131,7 +132,8 @@ def test_only_a_failed_job_takes_other_code(reason, is_taken):
     def code(digit):
         return {"git": {"url": "https://git.example.org/a.git", "commit": digit * 40}}
 
-    job = after_pass(ended(COMPLETE.having(code=code("1")), reason, code=code("2"), rounds=4))
+    groups = [{"name": "clients", "replicas": 3, "trainer": "own:Trainer"}]
+    job = after_pass(ended(COMPLETE.having(code=code("1"), clientGroups=groups), reason, code=code("2"), rounds=4))
     assert job.status.phase is Phase.STARTING
     assert ("2" * 40 in job.status.accepted_spec) == is_taken
 
