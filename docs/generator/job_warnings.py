@@ -8,16 +8,8 @@ WARNINGS: Final = {
     "Training": {
         "NoExamples": "A client has no training examples, so its weight is 0.",
         "ZeroUpdate": (
-            "A client with examples did not change the model. With secure aggregation, the job notices only a total "
-            "of zero."
-        ),
-        "SettingIgnored": (
-            "Your trainer [did not read a setting](#ignored-settings) of the manifest, so the setting had no effect."
-        ),
-        "ClassesDiffer": "The clients' datasets [number their classes differently](../training/pytorch.md).",
-        "NegativeVariance": (
-            "The strategy has made a tensor negative that may be an undeclared [BatchNorm "
-            "variance](../training/strategies.md)."
+            "A client with examples did not change the model, and may have converged. With secure aggregation, the "
+            "job notices only a total of zero."
         ),
         "Rounded": (
             "Updates are rounded to multiples of 2^-30 and to the model's type. For some tensor, this changes the "
@@ -39,10 +31,6 @@ WARNINGS: Final = {
         "DataChanged": "A client's files changed during the job.",
         "CodeChanged": "A client's code changed during the job.",
         "CodeDiffers": "A client's code differs from that of the other clients.",
-        "ColumnsNotMatched": (
-            "With `clientPods: PerRound`, the clients' columns are not matched by name, so the model may differ from "
-            "that of a job with `PerJob`."
-        ),
         "TextsTruncated": "A pretrained model has truncated some texts at `maxLength`.",
         "NothingLearned": "A pretrained model ends hardly better than guessing.",
         "ScheduleChanged": (
@@ -53,10 +41,6 @@ WARNINGS: Final = {
             "The budget of differential privacy does not cover the model in `model.initFrom`. If that model was "
             "trained on the same data, add its epsilon and delta to this job's. To train on within one budget, raise "
             "`rounds` of the first job instead."
-        ),
-        "TensorsMissing": (
-            "Training changes tensors that the job's model lacks, because version 0.1 created that model. To share "
-            "them, start a new job from this model with `model.initFrom`."
         ),
     },
     "Evaluation": {
@@ -136,8 +120,8 @@ def job_warnings() -> str:
         "manifest has them. It does the same for `epochs`, `localSteps`, `batchSize`, `learningRate`, `optimizer`, "
         "`mixedPrecision`, `maxGradNorm` and `gradientAccumulation` if they differ from their defaults. Later, it "
         "checks only that a scheduled learning rate is read again. Copying or printing the settings counts as reading "
-        "them.",
+        "them. An ignored setting fails the job with `SettingIgnored`, except under differential privacy.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
-        "`ZeroUpdate`, `SettingIgnored` and `NotDeterministic`.",
+        "`ZeroUpdate` and `NotDeterministic`.",
     )

@@ -19,6 +19,7 @@ from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN
 from generator.markdown import anchor, code, codes, page, table
+from generator.structural import DEPENDENT_DEFAULTS
 
 Schema: TypeAlias = Mapping[str, Any]
 
@@ -69,6 +70,8 @@ class Reference:
                 self.seen.setdefault(target, place)
                 nested.append((place, target))
             default = _default(raw, is_required=field_name in required, is_object=is_object)
+            if below in DEPENDENT_DEFAULTS:  # its description has them
+                default = ""
             value = "; ".join(filter(None, (self._type(shape, below), _bounds(shape), default)))
             rows.append((code(field_name), value, _text(raw.get("description") or self._description(target))))
         yield table(("field", "value", "meaning"), rows)

@@ -39,6 +39,8 @@ _HANDLED: Final = frozenset(
 )
 _DROPPED: Final = frozenset({"additionalProperties", "required", "title"})
 _OPEN: Final = "x-kubernetes-preserve-unknown-fields"
+DEPENDENT_DEFAULTS: Final = frozenset(f"spec.training.{name}" for name in ("batchSize", "learningRate", "optimizer"))
+"""Their defaults depend on other fields, so the API server must not fill them in."""
 _NULL: Final = {"type": "null"}
 _MAX_TIME_LENGTH: Final = 64
 """Maximum length of a timestamp; RFC 3339 needs 35 with nanoseconds and an offset."""
@@ -80,8 +82,8 @@ class Structural:
         if path in _NULLABLE:
             shape["nullable"] = True
         default = plain.get("default")
-        if is_written_by_people and default is not None:
-            shape["default"] = _default(default)
+        if is_written_by_people and default is not None and path not in DEPENDENT_DEFAULTS:
+            shape["default"] = _default(default, path)
         return shape
 
     def _object(self, raw: Schema, path: str, *, is_written_by_people: bool) -> dict[str, Any]:
@@ -141,11 +143,12 @@ def _list_type(path: str) -> dict[str, Any]:
     return {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": [key]}
 
 
-def _default(value: Any) -> Any:
+def _default(value: Any, path: str) -> Any:
     """Return a complete default without nulls: the API server validates it before applying nested defaults."""
     if not isinstance(value, Mapping):
         return value
-    return {name: _default(item) for name, item in value.items() if item is not None}
+    fields = {name: item for name, item in value.items() if f"{path}.{name}" not in DEPENDENT_DEFAULTS}
+    return {name: _default(item, f"{path}.{name}") for name, item in fields.items() if item is not None}
 
 
 def _text(description: str) -> str:

@@ -16,9 +16,9 @@ from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
-from fedjob_protocol._records.model_signature import disagreement, doubt
+from fedjob_protocol._records.model_signature import disagreement
 from tests.support.repository import ROOT, blocks
-from tests.support.runs import Folder, fedjob, manifest, write_manifest
+from tests.support.runs import fedjob, manifest, write_manifest
 from tests.unit.client.builders import a_config, a_context
 
 PLANTS = {"fern": 0, "moss": 1, "reed": 2}
@@ -79,7 +79,7 @@ def compared(*meanings):
 )
 def test_a_folder_that_lacks_a_class_is_found_through_wrappers(root, wrap):
     full, lacking = (trained(Plants, examples=lambda *_, at=at: wrap(folder(root / at))) for at in ("full", "lacking"))
-    assert "disagree about the number 0" in (compared(full, lacking) or doubt(enumerate([full, lacking]), str))
+    assert "disagree about the number 0" in compared(full, lacking)
 
 
 class Renumbered(ImageFolder):
@@ -96,26 +96,29 @@ def collated(self, split, batch_size, generator=None):
 
 
 @pytest.mark.parametrize(
-    ("read", "methods", "fails"),
+    ("read", "methods"),
     [
-        (folder, {}, True),
-        (lambda path: ConcatDataset([Subset(folder(path), [0])]), {}, True),
-        (lambda path: Augmented(folder(path)), {}, False),
-        (lambda path: Renumbered(path, ToTensor()), {}, False),
-        (folder, {"make_loader": collated}, False),
-        (folder, {"loss": lambda _, outputs, __: outputs.square().mean()}, False),
+        (folder, {}),
+        (lambda path: ConcatDataset([Subset(folder(path), [0])]), {}),
+        (lambda path: Augmented(folder(path)), {}),
+        (lambda path: Renumbered(path, ToTensor()), {}),
+        (folder, {"make_loader": collated}),
+        (folder, {"loss": lambda _, outputs, __: outputs.square().mean()}),
     ],
     ids=["plain", "subset", "wrapper", "subclass", "collate", "no labels"],
 )
-def test_a_job_only_warns_if_the_users_code_may_renumber_or_ignore_the_labels(root, read, methods, fails):
-    told = [trained(Plants, examples=lambda *_, at=at: read(root / at), **methods) for at in ("full", "lacking")]
-    assert bool(compared(*told)) == fails
-    assert "disagree about the number 0" in doubt(enumerate(told), str)
+def test_code_that_may_renumber_the_labels_has_to_declare_its_numbers(root, read, methods):
+    def told(**declared):
+        sites = ("full", "lacking")
+        return [trained(Plants, examples=lambda *_, at=at: read(root / at), **methods, **declared) for at in sites]
+
+    assert "disagree about the number 0" in compared(*told())
+    assert compared(*told(class_to_idx=dict(PLANTS))) is None
 
 
-def test_folders_that_disagree_below_an_own_wrapper_are_a_doubt(root):
-    told = trained(Plants, examples=lambda *_: Augmented(folder(root / "full") + folder(root / "lacking")))
-    assert "the data sets at 0 number their classes differently" in doubt([(0, told)], str)
+def test_folders_that_disagree_below_an_own_wrapper_are_refused(root):
+    with pytest.raises(ClassesError, match="number their classes differently"):
+        trained(Plants, examples=lambda *_: Augmented(folder(root / "full") + folder(root / "lacking")))
 
 
 def test_clients_and_the_evaluator_tell_their_classes_before_any_step(root):
@@ -250,7 +253,5 @@ def test_an_own_loop_on_shifted_folders_completes_with_a_warning(root, tmp_path)
     ]
     job = manifest("own", rounds=2, model={"name": "own"}, clientGroups=groups, evaluation={"modes": []})
     done = fedjob("run", write_manifest(tmp_path, job), "--dir", "run", cwd=tmp_path, PYTHONPATH=str(ROOT))
-    assert done.returncode == 0, done.stdout + done.stderr
-    (warning,) = Folder(tmp_path / "run").document()["status"]["warnings"]
-    assert warning["reason"] == "ClassesDiffer"
-    assert "numbered differently at lacking and at full" in warning["message"]
+    assert done.returncode == 1
+    assert "numbered differently at lacking and at full" in done.stdout + done.stderr

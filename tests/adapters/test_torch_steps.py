@@ -7,9 +7,10 @@ from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, unread_training
-from fedjob_client.errors import NonFiniteError, SettingsError
+from fedjob_client.errors import NonFiniteError, SettingsError, TrainerError
 from fedjob_client.torch import TorchTrainer, _stepper
 from fedjob_client.trainer import TrainConfig
+from fedjob_protocol._numerics.seeds import pass_seed
 from tests.unit.client.builders import a_context
 
 RANDOM = torch.Generator().manual_seed(3)
@@ -205,9 +206,11 @@ def test_local_steps_are_those_of_a_plain_loop_and_keep_the_weight(kind, steps, 
     plain = kind(a_context())
     plain.load(params := plain.init(1))
     optimizer, left = torch.optim.SGD(plain.model.parameters(), 0.1), []
-    loader = plain.make_loader("train", 5 * batches, torch.Generator().manual_seed(5))
-    for _ in range(steps):
-        x, y = (left := left or list(loader)).pop(0)
+    for step in range(steps):
+        if not left:
+            seed = pass_seed(seed=0, number=step // (5 if batches == 1 else 3)) if steps % 5 else 5
+            left = list(plain.make_loader("train", 5 * batches, torch.Generator().manual_seed(seed)))
+        x, y = left.pop(0)
         optimizer.zero_grad()
         nn.functional.cross_entropy(plain.model(x), y).backward()
         optimizer.step()
@@ -217,6 +220,87 @@ def test_local_steps_are_those_of_a_plain_loop_and_keep_the_weight(kind, steps, 
         np.testing.assert_allclose(params[name] + update.delta[name], value, atol=1e-6)
     assert update.num_examples == 23
     assert update.step_sizes == pytest.approx(dict.fromkeys(params, 0.1 * steps))
+
+
+ROWS = TensorDataset(X, Y, torch.arange(len(Y)))
+
+
+def streamed(_trainer, size, _generator):
+    for rows in torch.randperm(len(Y)).split(size):
+        yield ROWS[rows]
+
+
+def kept(trainer, size, generator):
+    return vars(trainer).setdefault("loader", DataLoader(ROWS, size, shuffle=True, generator=generator))
+
+
+LOADERS = {
+    "given generator": lambda _, size, generator: DataLoader(ROWS, size, shuffle=True, generator=generator),
+    "global generator": lambda _, size, __: DataLoader([*ROWS], size, shuffle=True),
+    "fixed order": lambda _, size, __: DataLoader(ROWS, size),
+    "kept": kept,
+    "streamed": streamed,
+}
+
+
+@pytest.mark.parametrize("loader", LOADERS)
+@pytest.mark.parametrize(("steps", "batches"), [(2, 1), (7, 1), (2, 2)])
+def test_a_round_continues_the_pass_over_the_data(loader, steps, batches):
+    seen = []
+
+    class Noting(Net):
+        def make_loader(self, split, batch_size, generator=None):
+            return LOADERS[loader](self, batch_size, generator)
+
+        def forward(self, batch):
+            seen.extend(batch[2].tolist())
+            return self.model(nn.functional.dropout(batch[0])), batch[1]
+
+    trainer = Noting(a_context())
+    for number in range(1, 6):
+        config = TrainConfig(round=number, seed=number, local_steps=steps, batch_size=5, gradient_accumulation=batches)
+        assert trainer.train(trainer.init(1), config).num_examples == 23
+    assert sorted(seen[:23]) == sorted(seen[23:46]) == list(range(23))
+
+
+def test_a_loop_that_writes_nothing_loses_its_stale_metrics():
+    class UsedUp(Net):
+        def fit(self, config):
+            return 23, {"loss": 0.3}
+
+    class Converged(Net):
+        def loss(self, outputs, targets):
+            return 0 * outputs.sum()
+
+    used_up, converged = (kind(a_context()) for kind in (UsedUp, Converged))
+    assert not used_up.train(used_up.init(1), TrainConfig(round=2)).metrics
+    assert converged.train(converged.init(1), TrainConfig(round=2)).metrics["loss"] == 0
+
+
+class Scheduled(Net):
+    def __init__(self, context):
+        super().__init__(context)
+        self.optimizer = torch.optim.SGD(self.model.parameters(), 1.0)
+        self.schedule = torch.optim.lr_scheduler.ExponentialLR(self.optimizer, 0.5)
+
+    def fit(self, config):
+        (rate,) = self.schedule.get_last_lr()
+        for _ in range(2):
+            nn.functional.cross_entropy(self.model(X), Y).backward()
+            self.optimizer.step()
+            self.schedule.step()
+        return 23, {"rate": rate}
+
+
+def test_a_kept_schedule_follows_the_round_of_the_job_or_is_refused():
+    def rate(trainer, number):
+        return trainer.train(params, TrainConfig(round=number)).metrics["rate"]
+
+    sampled, late = Scheduled(a_context()), Scheduled(a_context())
+    params = sampled.init(1)
+    assert [rate(sampled, number) for number in (1, 2, 5)] == [1, 0.5**2, 0.5**8]
+    with pytest.raises(TrainerError, match=r"first trains in round 4.*learningRateSchedule"):
+        rate(late, 4)
 
 
 def test_local_steps_end_without_examples():

@@ -137,11 +137,12 @@ def test_the_constants_of_a_member_stay_at_its_site():
     assert (description.constants, description.loading) == ((), "Part")
 
 
-def test_a_stored_model_without_statistics_still_trains_and_says_so():
+def test_a_stored_model_without_statistics_loads_but_does_not_train():
     trainer = trainer_of(with_batchnorm, shared="trainable")
     stored = {name: array for name, array in trainer.init(1).items() if "running" not in name}
-    assert trainer.train(stored, FIRST).delta.keys() == stored.keys()
-    assert trainer.lacks_tensors
+    trainer.load(stored)
+    with pytest.raises(TrainerError, match=r"lacks .*running_mean.*initFrom"):
+        trainer.train(stored, FIRST)
 
 
 @pytest.mark.parametrize("shuffle", [True, False])

@@ -7,7 +7,7 @@ from fedjob_protocol.algorithms import Algorithm, Mean, Query, Sum, Table, Trait
 
 
 class Momentum:
-    """Keeps a velocity between rounds, and does not read FedProx's mu."""
+    """Keeps a velocity between rounds, and shortens its step by FedProx's mu."""
 
     def __init__(self, context):
         self.data = context.load_data()
@@ -21,7 +21,8 @@ class Momentum:
         rows = np.random.default_rng(config.seed).permutation(self.num_examples)[:40]
         x, y = self.data.train.x[rows], self.data.train.y[rows]
         self.velocity = 0.9 * self.velocity + (x @ params["w"] - y) @ x / len(y)
-        return Update(delta={"w": -config.learning_rate * self.velocity}, num_examples=self.num_examples)
+        rate = config.learning_rate / (1 + config.proximal_mu)
+        return Update(delta={"w": -rate * self.velocity}, num_examples=self.num_examples)
 
     def evaluate(self, params, config):
         return {"loss": float(np.mean((self.data.test.x @ params["w"] - self.data.test.y) ** 2))}

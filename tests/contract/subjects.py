@@ -113,7 +113,7 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     "trees of a number": Subject(
         "Boosting", TRAITS["Boosting"], cohort="linear", outcome={"label": "cost", "numeric": ["cost"]}
     ),
-    "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum", {"SettingIgnored"}),
+    "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum"),
     "8 bits": Subject("FedAvg", TRAITS["FedAvg"], {"clipNorm": 1}, "own_code:Wide", training={"updateType": "Int8"}),
     "16 bits": Subject("Median", TRAITS["Median"], {}, "own_code:Wide", training={"updateType": "Float16"}),
     "state, and alone": Subject("FedAvg", TRAITS["FedAvg"], {}, "own_code:Momentum", training=_ALONE),

@@ -32,7 +32,7 @@ def test_a_pretrained_model_learns_on_a_host(tmp_path, witness, write, parameter
     run = completed(gpu_job(tmp_path, {"clientsPerPod": 2}, **spec), "run")
     assert witness.types() == {DEVICE}
     assert_learned_on_gpu(run)
-    assert {"NotDeterministic", "SettingIgnored"}.isdisjoint(warnings_of(run))
+    assert "NotDeterministic" not in warnings_of(run)
 
 
 @pytest.mark.slow

@@ -6,12 +6,14 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pytest
 from PIL import Image
 
 from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.data.dataset import Dataset
+from fedjob_client.errors import ColumnError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Params, TrainConfig, Update
 from fedjob_protocol._tables.summary import TableSurvey
@@ -66,6 +68,13 @@ def surveyed(name: str, paths: Iterable[Path], **parameters: Any) -> tuple[Table
     """Return the survey, and each site's data set unless the survey has errors."""
     sites = {path.stem: client(DataConfig(name=name, path=str(path), parameters=parameters)) for path in paths}
     return survey_here(sites)[0], [site.dataset for site in sites.values()]
+
+
+def refusal(name: str, path: Path, **parameters: Any) -> str:
+    """Return the message with which a site refuses its own examples."""
+    with pytest.raises(ColumnError) as caught:
+        surveyed(name, [path], **parameters)
+    return caught.value.public
 
 
 def alone(name: str, path: Path, **parameters: Any) -> Dataset:

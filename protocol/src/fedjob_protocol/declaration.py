@@ -111,7 +111,7 @@ class ModelTraits(Message):
     assumptions: str = ""
     """A sentence for the methods of a report."""
     learning_rate: float = 0.1
-    """The learning rate in a drafted manifest, which suits standardised inputs."""
+    """The default learning rate of SGD, which suits standardised inputs."""
     data_set: str | None = None
     """The only data set that it takes: ``images`` or ``texts``. Such a model fine-tunes a pretrained base."""
     generates_text: bool = False

@@ -41,15 +41,17 @@ class TrainingSettings(Message):
     epochs: Annotated[int, Whole(1, 1_000_000)] = 1
     """Passes over the client's data in one round. Default 1."""
     batch_size: Annotated[int, Whole(1, 10_000_000)] = 32
-    """Examples per step. Default 32."""
+    """Examples per step. Default 32; 16 for text-classifier, and 4 for language-model."""
     learning_rate: Annotated[Number, Field(gt=0, le=1_000_000)] = 0.1
-    """Learning rate, more than 0. Default 0.1."""
+    """Learning rate, more than 0. Default with SGD: 0.1, but 0.01 for linear and poisson. With other optimizers: 0.001,
+    but 0.01 for regressions and softmax. For pretrained models: 0.00005 (language-model: 0.00001, with lora: 0.0005,
+    with SGD: 0.001), and the schedule Cosine."""
     optimizer: Optimizer = Optimizer()
-    """The optimizer. Default SGD."""
+    """The optimizer. Default SGD; Adam for pretrained models."""
     parameters: FreeForm = Field(default={})
     """Parameters of your own trainer. Default: none."""
     local_steps: Annotated[int, Whole(1, 1_000_000)] | None = Field(default=None, exclude_if=is_absent)
-    """Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever they run out.
+    """Steps of the optimizer in one round, in place of epochs. The next round continues the pass over the data.
     Default: the number of steps follows from `epochs`."""
     mixed_precision: Precision | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: compute the forward passes of a training in BFloat16 or Float16. Default: in the model's type."""
@@ -95,6 +97,9 @@ class TrainingConfig(TrainingSettings):
     seed: int = Field(default=0, ge=0, le=2**63 - 1)
     """Seed of all random numbers in this training. Depends on the job's seed, the round and the client, never on the
     attempt or the process."""
+    job_seed: int = Field(default=0, ge=0, le=2**63 - 1)
+    """The source of `seed`, which is the same in all rounds and at all clients: the job's seed, mixed with the initial
+    model if that is from ``model.initFrom``. It orders a pass over the data that takes several rounds."""
 
 
 Share = Annotated[float, Field(strict=True, ge=0, lt=1)]

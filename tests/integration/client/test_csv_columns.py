@@ -62,10 +62,16 @@ def test_another_order_gives_the_same_model_and_metrics(clean, tmp_path):
 
 
 @pytest.mark.slow
-def test_other_names_go_by_position_with_a_warning(clean, tmp_path):
+def test_other_names_are_refused_until_their_order_is_listed(clean, tmp_path):
     output, status = train(tmp_path, "abdy")
+    assert "south has other column names than north; only it has 'd'; only north has 'c'" in output
+    assert (status.phase, status.model) == ("Failed", None)
+    listed = "{features: [a, b, d], label: 'y', classes: [well, ill], scale: 2}"
+    sections = ("spec.clientGroups[1]", "spec.evaluation")
+    options = [word for section in sections for word in ("--set", f"{section}.data.parameters={listed}")]
+    _, status = train(tmp_path, "dbay", *options, run="listed")
+    assert status.phase == "Complete"
     assert status.model.digest == clean[1].model.digest
-    assert "warning: south has other column names than north; only it has 'd'; only north has 'c'" in output
 
 
 @pytest.mark.slow

@@ -78,15 +78,32 @@ def test_momentum_does_not_move_statistics(run, trainer, statistic):
 
 @pytest.mark.parametrize("privacy", [{}, {"privacy": {"secureAggregation": {}}}], ids=["plain", "masked"])
 def test_doubts_reach_the_status_with_and_without_masks(run, tmp_path, privacy):
-    spec = {"data": {"name": "own", "partition": {"scheme": "IID"}}, "training": {"epochs": 2}, **privacy}
-    run({"step": [-0.75] * 3}, trainer="Careless", modes=["Clients"], strategy={"name": "FedAvgM"}, **spec)
+    run({"step": [-0.25] * 3}, trainer="Careless", modes=["Clients"], **privacy)
     folder = Folder(tmp_path / "run")
-    warnings = {item.reason: item for item in folder.status().warnings}
-    rounds = {reason: item.round for reason, item in warnings.items()}
-    assert rounds == {"SettingIgnored": 1, "UnweightedEvaluation": 1, "ZeroUpdate": 2, "NegativeVariance": 2}
-    assert "data.partition, training.epochs" in warnings["SettingIgnored"].message
-    assert "'spread'" in warnings["NegativeVariance"].message
+    assert {item.reason: item.round for item in folder.status().warnings} == {
+        "UnweightedEvaluation": 1,
+        "ZeroUpdate": 2,
+    }
     assert ["ZeroUpdate" in (item.notices or ()) for item in folder.rounds()[2].contributors] == [not privacy] * 3
+
+
+@pytest.mark.parametrize("privacy", [{}, {"privacy": {"secureAggregation": {}}}], ids=["plain", "masked"])
+def test_ignored_settings_fail_the_job_after_round_1(run, tmp_path, privacy):
+    spec = {"data": {"name": "own", "partition": {"scheme": "IID"}}, "training": {"epochs": 2}, **privacy}
+    done, _ = run({"step": [-0.25] * 3}, **spec)
+    assert done.returncode == 1
+    assert "did not read data.partition, training.epochs in round 1" in done.stdout + done.stderr
+    assert Folder(tmp_path / "run").status().rounds.committed == 1
+
+
+@pytest.mark.parametrize(
+    ("step", "spec", "words"),
+    [(-0.375, {"strategy": {"name": "FedAvgM"}}, "'spread' below zero"), (0, {}, "the model is unchanged")],
+)
+def test_a_broken_or_untrained_model_is_no_result(run, step, spec, words):
+    done, _ = run({"step": [step]}, **spec)
+    assert done.returncode == 1
+    assert words in done.stdout + done.stderr
 
 
 @pytest.mark.slow

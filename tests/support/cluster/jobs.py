@@ -46,7 +46,7 @@ def a_steered_job(
         group={"trainer": TRAINER, "template": template, **(group or {})},
         **{
             "model": {"name": "own", "parameters": parameters or {}},
-            "training": {"epochs": 1, "learningRate": 0.01},  # a job warns of settings that its trainer does not read
+            "training": {"epochs": 1, "learningRate": 0.01},  # a setting that the trainer does not read fails a job
             "evaluation": {"modes": ["Evaluator"], "template": template} if evaluated else {"modes": []},
             **spec,
         },

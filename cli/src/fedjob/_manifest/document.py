@@ -19,7 +19,6 @@ from fedjob._manifest.site_names import group_names
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_protocol._privacy.settings import Privacy
-from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.fit import NEWTON
 
 ROUNDS: Final = 40
@@ -60,7 +59,7 @@ def prediction_document(request: TablesRequest, model: str, strategy: dict[str, 
         "strategy": strategy,
     }
     if strategy.get("name") != NEWTON:
-        head["training"] = {"epochs": 2, "batchSize": 32, "learningRate": model_traits(model).learning_rate}
+        head["training"] = {"epochs": 2}
     # Only differential privacy for whole clients sets a weighting here, and it forbids them to send metrics.
     protects_whole_clients = "weighting" in strategy
     modes = [] if protects_whole_clients else ["Clients"]

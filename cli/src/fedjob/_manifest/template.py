@@ -31,7 +31,7 @@ spec:
   training:                     # for each client in each round
     epochs: 5
     batchSize: 32
-    learningRate: 0.1
+    # learningRate: 0.1         # default: one that suits the model and the optimizer
     # optimizer: {{name: SGD, parameters: {{momentum: 0.9}}}}
     # localBaseline: true       # also train alone, to compare; needs Clients among evaluation.modes
 

@@ -22,6 +22,7 @@ from fedjob_client._datasets.shared import Results, SharedData, Value
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
+from fedjob_protocol._numerics.seeds import pass_seed
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import CLAIM_FOLDER, DataConfig, Device, ModelConfig, Role
@@ -52,6 +53,21 @@ class TrainConfig(TrainingConfig):
     correction: Mapping[str, Any] | None = None
     """Set by algorithms that rely on the steps of SGD, such as Scaffold and FedNova: arrays by tensor name (the mapping
     may be empty) to add to the gradient before every step. The update then needs `Update.step_sizes`."""
+
+    def cuts_passes(self, steps: int) -> bool:
+        """Return whether ``local_steps`` ends rounds within a pass over the data, which has this many steps."""
+        return bool(self.local_steps and steps and self.local_steps % steps)
+
+    def steps_before(self, steps: int) -> int:
+        """Return how many of the ``steps`` of the current pass belong to earlier rounds of the job."""
+        return self._place(steps)[1]
+
+    def order_seed(self, steps: int, epoch: int) -> int:
+        """Return the seed of the order of the current pass (``epoch`` 0) or of a later one, if `cuts_passes`."""
+        return pass_seed(seed=self.job_seed, number=self._place(steps)[0] + epoch)
+
+    def _place(self, steps: int) -> tuple[int, int]:
+        return divmod(max(self.round - 1, 0) * (self.local_steps or 0), max(steps, 1))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

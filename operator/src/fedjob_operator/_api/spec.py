@@ -4,7 +4,7 @@ The docstring of a field is its description in the reference and in the CRD. Rul
 `fedjob_operator._validation`, defaults that depend on other fields in `fedjob_operator._api.resolve`.
 """
 
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from pydantic import Field, field_serializer
 from typing_extensions import override
@@ -43,6 +43,8 @@ from fedjob_operator._api.types import (
 )
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.training_defaults import training_defaults
 from fedjob_protocol._user_code.sources import CodePath, GitSource
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.algorithms import Traits
@@ -116,7 +118,8 @@ class Training(TrainingSettings):
     """Local training of a client in one round. Immutable."""
 
     learning_rate_schedule: LearningRateSchedule | None = None
-    """Schedule of the learning rate over the rounds. Default: constant."""
+    """Schedule of the learning rate over the rounds. Default: constant; Cosine for a pretrained model without
+    `learningRate`."""
 
 
 class Strategy(Message):
@@ -446,7 +449,7 @@ class FederatedJobSpec(Message):
     data: DataSpec | None = None
     """The data that clients train on. Required unless each group has its own data or a custom trainer. Immutable."""
     training: Training = Training()
-    """Local training of a client in one round. Immutable. Default: one epoch of SGD."""
+    """Local training of a client in one round. Immutable. Default: one epoch, with the model's optimizer and rate."""
     strategy: Strategy = Strategy()
     """Aggregation of updates to the next model. Immutable. Default FedAvg."""
     round_policy: RoundPolicy = RoundPolicy()
@@ -520,3 +523,15 @@ class FederatedJobSpec(Message):
     kueue.x-k8s.io/multikueue. Immutable. Default: fedjob.dev/operator."""
     serve: Serve = Serve()
     """Model servers, which start once the job is complete. May be changed. Default: none."""
+
+    @override
+    def model_post_init(self, _context: Any, /) -> None:
+        """Write out the defaults of `training` that the CRD cannot state, so that a stored spec keeps them."""
+        given = self.training.model_fields_set
+        model = self.model.name if any(group.trainer is None for group in self.client_groups) else None
+        optimizer = self.training.optimizer if "optimizer" in given else None
+        defaults = training_defaults(model, self.model.parameters, optimizer)
+        if model_traits(model).data_set and "learning_rate" not in given:
+            defaults["learning_rate_schedule"] = LearningRateSchedule(name="Cosine")
+        absent = {name: value for name, value in defaults.items() if name not in given}
+        vars(self)["training"] = self.training.model_copy(update=absent)  # the model is frozen

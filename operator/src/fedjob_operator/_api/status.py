@@ -823,6 +823,8 @@ class FederatedJobStatus(Answer):
     """The volume of an earlier job, if this one continues it."""
     origin: Origin | None = None
     """With `model.initFrom.federatedJob`: the checkpoint of the other job."""
+    initial_digest: Digest | None = None
+    """With `model.initFrom`: the digest of round 0, which enters the seeds of all rounds."""
     survey: SurveyStatus | None = None
     """The survey, in which the sites summarise their tables, images or texts before round 1; unset for other data."""
     columns: ColumnsStatus | None = None

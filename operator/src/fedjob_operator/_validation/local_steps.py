@@ -14,7 +14,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 
 def local_steps_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
-    """Yield the first reason against the setting. A custom trainer passes; the job warns later if it ignores it."""
+    """Yield the first reason against the setting. A custom trainer passes; the job fails later if it ignores it."""
     if spec.training.local_steps is None:
         return
     path = "spec.training.localSteps"

@@ -612,8 +612,18 @@ class Reason(StrEnum):
     )
     MODEL_UNCHANGED = (
         "ModelUnchanged",
-        "All updates of a job with scripts were zero, so its model is the untrained one.",
-        "Correct the script as the message says, and start a new job. `fedjob check` finds this beforehand.",
+        "All updates of a job were zero, or a trainer has sent neither a change nor metrics in a round.",
+        "Correct the trainer as the message says. For a script, `fedjob check` finds this beforehand.",
+    )
+    SETTING_IGNORED = (
+        "SettingIgnored",
+        "Your trainer did not read a setting of the manifest, so the setting had no effect.",
+        "Read the setting in the trainer, or remove it from the manifest and start a new job.",
+    )
+    NEGATIVE_VARIANCE = (
+        "NegativeVariance",
+        "The strategy has made a tensor negative that seems to be a variance, such as BatchNorm's.",
+        "Name the running means and variances in the trainer's `statistic_tensors`, and start a new job.",
     )
     SCRIPT_FAULT = (
         "ScriptFault",

@@ -11,6 +11,16 @@ def training_seed(*, seed: int, round_number: int, index: int) -> int:
     return _seed("train", seed, round_number, index)
 
 
+def continued_seed(*, seed: int, digest: str) -> int:
+    """Return the seed of the rounds of a job that starts from a given model, so that it repeats no earlier job."""
+    return _seed("continue", seed, digest)
+
+
+def pass_seed(*, seed: int, number: int) -> int:
+    """Return the seed of the order of a pass over the data that takes several rounds."""
+    return _seed("pass", seed, number)
+
+
 def evaluation_seed(*, seed: int, round_number: int, index: int) -> int:
     """Return the seed with which a client's script evaluates the model of a round."""
     return _seed("evaluate", seed, round_number, index)

@@ -4,9 +4,9 @@ One site may number its classes cat = 0 and dog = 1, and another the other way r
 different frozen *base* models. Their updates can be averaged, but the mean is wrong for all of them.
 
 So each client sends a signature, `Meaning`, with hashes of its classes and of its base. Aggregator and operator compare
-the signatures: `disagreement` words an error, and `doubt` a warning where the classes were only inferred. In their
-arguments, ``told`` has pairs of a client's index and its signature, and ``name`` words an index for the user. The
-`witnesses` are the distinct signatures that are kept for comparison with later clients.
+the signatures: `disagreement` words an error. In its arguments, ``told`` has pairs of a client's index and its
+signature, and ``name`` words an index for the user. The `witnesses`
+are the distinct signatures that are kept for comparison with later clients.
 
 A *sketch* is a few sums over the frozen weights. Unlike a hash, it changes only a little if the weights are rounded.
 """
@@ -73,10 +73,6 @@ class Meaning(Answer):
     """The assumptions of one client, as far as it knows them."""
 
     classes: Numbering | None = Field(default=None, exclude_if=is_absent)
-    is_inferred: bool = Field(default=False, exclude_if=is_absent)
-    """True if the user's code may renumber or ignore these classes. A difference is then a doubt, not an error."""
-    has_conflict: bool = Field(default=False, exclude_if=is_absent)
-    """True if the inferred classes of its own data sets contradict each other."""
     base: Hash | None = Field(default=None, exclude_if=is_absent)
     """The hash of the trainer's ``base_digest``."""
     frozen: FrozenSketch | None = Field(default=None, exclude_if=is_absent)
@@ -153,20 +149,6 @@ def disagreement(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]
     return None
 
 
-def doubt(told: Iterable[tuple[int, Meaning]], name: Callable[[int], str]) -> str | None:
-    """Return the warning about inferred classes that differ, given clients without a `disagreement`."""
-    told = list(told)
-    as_if_declared = [(client, Meaning(classes=meaning.classes)) for client, meaning in told]
-    problem = disagreement(as_if_declared, name)
-    if problem is None:
-        inconsistent_sites = dict.fromkeys(name(client) for client, meaning in told if meaning.has_conflict)
-        if not inconsistent_sites:
-            return None
-        sites = shortened([*inconsistent_sites], MAX_NAMED)
-        problem = f"the data sets at {sites} number their classes differently, as its log shows; {CLASSES_REMEDY}"
-    return f"unless the trainer renumbers or ignores the labels, the result is wrong: {problem}"[:MAX_MESSAGE]
-
-
 def witnesses(told: Iterable[tuple[int, Meaning]]) -> tuple[Witness, ...]:
     """Return the first clients with each meaning, against which later ones are compared."""
     first: dict[Meaning, int] = {}
@@ -182,8 +164,7 @@ def _plain(meaning: Meaning) -> Meaning:
 
 def _difference(first: Meaning, second: Meaning) -> tuple[str, str] | None:
     """Word how two signatures contradict each other, as the texts before and after the sites' names; else ``None``."""
-    is_certain = not (first.is_inferred or second.is_inferred)
-    if is_certain and first.classes and second.classes:
+    if first.classes and second.classes:
         how = _other_classes(first.classes, second.classes)
         if how:
             detail = f": {how}, and each client's log lists its own; {CLASSES_REMEDY}"

@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
 
 from fedjob_protocol._schemas.family_table import FAMILIES
 from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.declaration import (
@@ -263,6 +264,8 @@ class ColumnRule(Message):
     """The column's name in the file, if it has another one."""
     missing: Cells = ()
     """Further cells that mean a missing value in this column."""
+    verbatim: bool = False
+    """The cells are codes, so that ``250.1`` and ``250.10`` differ. Their levels get single quotes."""
     values: dict[Spelt, Cell] = Field(default={}, max_length=10_000)
     """The new value for each old one; others stay. ``""`` is an empty cell. Write ``"y"`` and ``"n"`` in quotes."""
     codes: bool = False
@@ -279,6 +282,8 @@ class ColumnRule(Message):
     """The order of day, month and year, or the program whose serial numbers the dates are."""
     last_year: Annotated[int, Field(ge=1900, le=2200)] | None = None
     """The latest year that two digits may mean. With 2030, ``48`` is 1948 and ``21`` is 2021."""
+    valid: Cells = ()
+    """True values that the data check would take for mistakes, such as a cost of 999. Write dates as 1970-01-01."""
 
     @field_validator("factor")
     @classmethod
@@ -312,6 +317,14 @@ class FileFormat(Message):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
+
+    def rule_of(self, key: str) -> ColumnRule:
+        """Return the rule for the column with a key."""
+        return next((rule for name, rule in self.recode.items() if name_key(name) == key), ColumnRule())
+
+    def valid_keys(self, key: str) -> frozenset[str]:
+        """Return the keys of the values that are declared true in a column."""
+        return frozenset(map(value_key, self.rule_of(key).valid))
 
 
 ColumnName: TypeAlias = Cell | None

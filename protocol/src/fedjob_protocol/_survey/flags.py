@@ -26,7 +26,6 @@ from fedjob_protocol._survey import examples, rules
 from fedjob_protocol._survey import warnings as _warnings
 from fedjob_protocol._survey.events import MISCOUNTED, miscounted
 from fedjob_protocol._survey.mismatches import Findings
-from fedjob_protocol._survey.reader_warnings import reader_warnings, split_error
 from fedjob_protocol._survey.rules import CODINGS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.columns import level_rows, spread
@@ -91,7 +90,7 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
     raised = dict(_table_flags(summary, pooled[_OUTCOME_POSITION]))
     entries = dict.fromkeys(raised, 1)
     lines = [line for line in raised.values() if line]
-    if of_reader := reader_warnings(summary):
+    if of_reader := summary.warnings:
         entries["reader"] = 1
         lines += [f"{THIS_SITE}: {warning}" for warning in of_reader]
     column_keys = [part.key for part in summary.columns]
@@ -133,8 +132,8 @@ def _table_flags(summary: SiteSummary, outcome: PooledColumn) -> Iterator[tuple[
             yield f"absent/{key}", _warnings.absent(THIS_SITE, repr(summary.outcome.name), [key])
     if summary.repeated:
         yield "repeated", _warnings.repeated(THIS_SITE, [*map(repr, summary.repeated)], summary.design)
-    if summary.split_column and not summary.design.data_set:
-        yield "split", split_error(THIS_SITE, f"column {summary.split_column!r}")
+    if summary.split_column:
+        yield "split", _warnings.unused_split(THIS_SITE, f"column {summary.split_column!r}")
     if rules.has_sign(summary.label, Sign.EMPTY_EVENT):
         yield "empty_event", _warnings.empty_event(THIS_SITE, repr(summary.label.name))
     if summary.time and rules.has_sign(summary.time, Sign.MISSING_CODE):
@@ -220,7 +219,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
     if counts["repeated"]:
         findings.errors.append(_warnings.repeated(SOME_SITE, names=(), design=design))
     if counts["split"]:
-        findings.errors.append(split_error(SOME_SITE, "a column"))
+        findings.errors.append(_warnings.unused_split(SOME_SITE, "a column"))
     if counts["reader"]:
         problem = "the data may not be read as they are meant"
         findings.warnings.append(f"{SOME_SITE}: {problem}; that site's log has the warning")

@@ -19,7 +19,6 @@ from fedjob_protocol._survey import examples as _examples
 from fedjob_protocol._survey import open_label, rules
 from fedjob_protocol._survey import warnings as _warnings
 from fedjob_protocol._survey.events import event_problems
-from fedjob_protocol._survey.reader_warnings import reader_warnings, split_error
 from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_protocol._survey.warnings import RECODE, leave_out
 from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
@@ -63,7 +62,7 @@ def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:
     findings = Findings(errors=[*other_designs(sites)], notes=[*_reading_notes(sites)])
     if findings.errors:
         return findings
-    of_readers = _sites_by_text((line, site.name) for site in sites for line in reader_warnings(site.summary))
+    of_readers = _sites_by_text((line, site.name) for site in sites for line in site.summary.warnings or ())
     findings.warnings += [f"{names}: {line}" for line, names in of_readers]
     are_apart = len(sites) > 1 and not all(site.summary.is_partition for site in sites)
     _compare_labels(findings, sites, model, are_apart=are_apart)
@@ -210,8 +209,8 @@ def _table_errors(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     if repeating := {site.name: site.summary.repeated for site in sites if site.summary.repeated}:
         names = sorted({repr(key) for keys in repeating.values() for key in keys})
         yield _warnings.repeated(shortened([*repeating], 5), names, design)
-    splits = [(key, site.name) for site in sites if (key := site.summary.split_column) and not design.data_set]
-    yield from (split_error(names, f"column {key!r}") for key, names in _sites_by_text(splits))
+    splits = [(key, site.name) for site in sites if (key := site.summary.split_column)]
+    yield from (_warnings.unused_split(names, f"column {key!r}") for key, names in _sites_by_text(splits))
 
 
 def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:

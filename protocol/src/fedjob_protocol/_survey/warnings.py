@@ -118,3 +118,9 @@ def unmatched(name: str, near: Sequence[str]) -> str:
     """Describe an entry of ``ignore``, with the similar columns that are in use."""
     remedy = f"did you mean {shortened(near, 3)}?" if near else "correct or remove it"
     return f"data.parameters.ignore lists {name}, which no site has; {remedy}"
+
+
+def unused_split(sites: str, name: str) -> str:
+    """Return the refusal of data with a column that seems to mark their test rows."""
+    problem = f"{name} seems to mark training and test rows, but the job would train on any row"
+    return f"{sites}: {problem}; name it in data.parameters.split, or list it in ignore"

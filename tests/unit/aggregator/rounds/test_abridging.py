@@ -58,7 +58,7 @@ def test_the_most_clients_and_metrics_keep_their_warnings():
 
     warnings = with_warnings(JOB, (), abridged)
     assert warnings == with_warnings(JOB, (), done)
-    assert {"ZeroUpdate", "SettingIgnored", "NoExamples"} < {item.reason for item in warnings}
+    assert {"ZeroUpdate", "NoExamples"} < {item.reason for item in warnings}
     assert non_finite_loss(JOB.spec, abridged) == f"the metric loss of client {LAST}"
     assert abridged.contributors[LAST].metrics == peak
     report = EvaluationReport(job_uid="job", term=1, digest=chain_digest(1), clients=evaluations)

@@ -88,9 +88,9 @@ def test_inputs_are_matched_by_name(content, model):
     assert read_inputs(content, model, is_built_in=True)[0].tolist() == [[1, 2]]
 
 
-def test_inputs_with_other_names_go_by_position_but_never_with_the_label():
-    rows, notes = read_inputs(b"a,c\n1,2\n", MODEL, is_built_in=True)
-    assert rows.tolist() == [[1, 2]]
-    assert notes == ["the columns are matched by position, as the file lacks the model's 'b'"]
+def test_inputs_with_other_names_are_refused():
+    assert read_inputs(b"1,2\n", MODEL, is_built_in=True)[0].tolist() == [[1, 2]]
+    with pytest.raises(DataError, match="lacks the model's 'b'"):
+        read_inputs(b"a,c\n1,2\n", MODEL, is_built_in=True)
     with pytest.raises(DataError, match="has 1 features, the model takes 2; it lacks 'b'"):
         read_inputs(b"a,y\n1,0\n", MODEL, is_built_in=True)

@@ -7,9 +7,9 @@ import pytest
 
 from fedjob._manifest.overrides import apply_overrides
 from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, guessed_sides, has_split_title
-from fedjob_client.errors import ClientError
+from fedjob_client.errors import ClientError, ColumnError
 from fedjob_protocol._tables.summary import Question
-from tests.support.example_sites import alone, client, folders, picture, surveyed
+from tests.support.example_sites import alone, client, folders, picture, refusal, surveyed
 from tests.support.visits import visits
 from tests.unit.client.datasets.test_texts import offered, written
 from tests.unit.client.tables import test_held_out_patients as tables
@@ -38,7 +38,7 @@ def advised(warnings):
 @pytest.mark.parametrize("suffix", [".jsonl", ".csv", ".parquet"])
 def test_the_options_in_the_warning_split_texts(tmp_path, suffix, title, codes):
     path = written(tmp_path / f"a{suffix}", [{"text": f"t{at}", title: code} for at, code in enumerate(codes)])
-    survey, (data,) = surveyed("texts", [path], **advised(surveyed("texts", [path])[0].warnings))
+    survey, (data,) = surveyed("texts", [path], **advised([refusal("texts", path)]))
     assert (len(data.train), list(data.test.x), survey.warnings) == (40, [f"t{at}" for at in range(40, 52)], ())
 
 
@@ -59,7 +59,9 @@ def test_ordinary_columns_are_no_split(key, cells):
 
 def test_a_member_tells_neither_the_column_nor_its_codes(tmp_path):
     path = written(tmp_path / "a.csv", [{"text": f"t{at}", "is_test": at % 2} for at in range(40)])
-    assert client(offered(path, {"text": "text"})).summary(Question()).warnings == (CODED_AT_MEMBER,)
+    with pytest.raises(ColumnError) as caught:
+        client(offered(path, {"text": "text"})).summary(Question())
+    assert caught.value.public == CODED_AT_MEMBER
 
 
 @pytest.mark.parametrize("form", ["seg_{0}/seg_{0}", "{0}/{0}", "{0}2019", "Skin {0} v2"])

@@ -7,14 +7,14 @@ from collections import defaultdict
 import pytest
 
 from fedjob_client._datasets.media.examples import PromptAnswer
-from fedjob_client._datasets.media.label_warnings import class_doubts, merged_codes
+from fedjob_client._datasets.media.label_warnings import class_doubts
 from fedjob_client._datasets.media.picture_folders import list_folder
 from fedjob_client._program.examples import as_entry, texts_of
-from fedjob_client.errors import ClientError
+from fedjob_client.errors import ClientError, ColumnError
 from fedjob_protocol._survey.flags import flagged, pooled_columns, site_flags
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import DataConfig
-from tests.support.example_sites import alone, client, folders, jsonl, picture, surveyed
+from tests.support.example_sites import alone, client, folders, jsonl, picture, refusal, surveyed
 from tests.unit.client.datasets.test_images import table_of
 from tests.unit.client.datasets.test_texts import CHAT, offered, written
 
@@ -32,9 +32,9 @@ def sides(split):
 def test_a_split_is_obeyed_once_it_is_named(tmp_path, suffix):
     path = written(tmp_path / f"a{suffix}", ROWS)
     survey = surveyed("texts", [path])[0]
-    assert "column 'stage' seems to mark" in survey.warnings[0]
+    assert "column 'stage' seems to mark" in survey.errors[0]
     assert "a: columns that are not used: 'ward' (data.parameters.ignore)" in survey.notes
-    assert not surveyed("texts", [path], ignore=["stage"])[0].warnings
+    assert not surveyed("texts", [path], ignore=["stage"])[0].errors
     survey, (data,) = surveyed("texts", [path], split="stage", heldOut=0)
     assert (sides(data.train), sides(data.test), survey.warnings) == (SIDES[:20], ["Val"] * 6, ())
     assert any("test rows are left out" in note for note in survey.notes)
@@ -102,9 +102,11 @@ def test_the_input_of_a_named_instruction_is_in_training_and_prediction(tmp_path
         ({"messages": [CHAT[0], CHAT[1] | {"weight": 0}]}, "weight"),
     ],
 )
-def test_a_part_of_an_example_that_is_not_used_gets_a_warning(tmp_path, suffix, row, key):
-    (warning,) = surveyed("texts", [written(tmp_path / f"a{suffix}", [row] * 25)])[0].warnings
-    assert f"not used: '{key}';" in warning
+def test_a_part_of_an_example_that_is_not_used_is_refused_unless_ignored(tmp_path, suffix, row, key):
+    path = written(tmp_path / f"a{suffix}", [row] * 25)
+    assert f"not used: '{key}';" in refusal("texts", path)
+    if key in row:
+        assert not surveyed("texts", [path], ignore=[key])[0].errors
 
 
 @FORMATS
@@ -125,21 +127,19 @@ def test_tools_and_their_calls_reach_trainer_and_prediction(tmp_path, suffix):
 def test_a_member_neither_uses_nor_names_a_column_that_its_policy_lacks(tmp_path, caplog):
     caplog.set_level(logging.INFO)
     path = jsonl(tmp_path / "a.jsonl", [TASK | {"stage": side, "hiv": 1} for side in SIDES])
-    member = client(offered(path, {"prompt": "instruction", "answer": "output"}))
-    summary = member.summary(Question())
-    assert (len(summary.warnings), len(summary.notes)) == (2, 1)
-    assert member.site.train.listing.read(0).prompt == "Shorten."
+    with pytest.raises(ColumnError) as caught:
+        client(offered(path, {"prompt": "instruction", "answer": "output"})).summary(Question())
     for name in ("stage", "hiv", "input"):
-        assert name not in summary.model_dump_json()
+        assert name not in caught.value.public
         assert repr(name) in caplog.text
 
 
-@pytest.mark.parametrize(("parameters", "warnings"), [({}, 1), ({"split": "stage"}, 0)])
-def test_a_warning_reaches_a_job_with_secure_aggregation(tmp_path, parameters, warnings):
+@pytest.mark.parametrize(("parameters", "errors"), [({}, 1), ({"split": "stage"}, 0)])
+def test_an_unused_split_fails_a_job_with_secure_aggregation(tmp_path, parameters, errors):
     path = jsonl(tmp_path / "a.jsonl", ROWS)
     summary = client(DataConfig(name="texts", path=str(path), parameters=parameters)).summary(Question())
     flags = site_flags(summary, pooled_columns(summary))[0]
-    assert len(flagged(summary, pooled_columns(summary), defaultdict(int, flags), 3).warnings) == warnings
+    assert len(flagged(summary, pooled_columns(summary), defaultdict(int, flags), 3).errors) == errors
 
 
 def test_folders_of_a_split_may_have_longer_names_and_others_stay_unnamed(tmp_path, caplog):
@@ -158,10 +158,10 @@ def test_folders_that_seem_to_be_no_classes(tmp_path):
     with pytest.raises(ClientError, match="without classes in them"):
         alone("images", folders(tmp_path / "flat", ["train", "test"]))
     folds = folders(tmp_path / "folds", ["f1/a", "f1/b", "f2/a", "f2/b"])
-    assert "which may be the classes" in surveyed("images", [folds])[0].warnings[0]
+    assert "which may be the classes" in refusal("images", folds)
     assert not surveyed("images", [folds], classes=["f1", "f2"])[0].warnings
     inverted = folders(tmp_path / "inverted", ["a/train", "a/test", "b/train", "b/test"])
-    assert "may train on test images" in surveyed("images", [inverted], classes=["a", "b"])[0].warnings[0]
+    assert "may train on test images" in refusal("images", inverted, classes=["a", "b"])
     assert not surveyed("images", [folders(tmp_path / "patients", ["a/p1", "a/p2", "b/p3", "b/p4"])])[0].warnings
 
 
@@ -183,13 +183,32 @@ def test_folders_that_look_like_images_and_their_masks(tmp_path, paths, warns):
     for file in [tmp_path / path.format(number) for path in paths for number in range(3)]:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.touch()
-    warnings = list_folder(tmp_path, only_held_out=False, classes=frozenset()).warnings
+    warnings = list_folder(tmp_path, only_held_out=False, classes=frozenset()).class_doubts
     assert ["segmentation needs a script" in warning for warning in warnings] == [True] * warns
 
 
-def test_the_survey_tells_that_segmentation_needs_a_script(tmp_path):
-    (warning,) = surveyed("images", [folders(tmp_path, ["images", "masks"])])[0].warnings
-    assert "segmentation needs a script" in warning
+def test_images_and_masks_are_classes_only_if_listed(tmp_path):
+    assert "segmentation needs a script" in refusal("images", folders(tmp_path, ["images", "masks"]))
+    assert alone("images", tmp_path, classes=["images", "masks"]).num_classes == 2
+
+
+def test_no_row_decides_on_a_refusal_under_differential_privacy(tmp_path):
+    path = jsonl(tmp_path / "a.jsonl", [{"text": f"t{at}", "is_test": at % 2} for at in range(40)])
+    noise = {"unit": "Client", "noiseMultiplier": 1, "clipNorm": 1, "maxEpsilon": 8}
+    site = client(DataConfig(name="texts", path=str(path)), privacy={"differential": noise}).site
+    assert len(site.train.numbers) + len(site.test.numbers) == 40
+
+
+def test_each_name_for_the_assistant_is_learned_and_an_unknown_role_is_refused(tmp_path):
+    def chats(role):
+        turns = [{"role": "user", "content": "Is it urgent?"}, {"role": role, "content": "No."}]
+        return jsonl(tmp_path / "a.jsonl", [{"messages": turns}] * 25)
+
+    for role in ("Model", "bot", "AI"):
+        assert alone("texts", chats(role), heldOut=0).train.x[0][1]["role"] == "assistant"
+    with pytest.raises(ColumnError, match=r"line 1 .* unknown role.*'dr. ito'") as caught:
+        alone("texts", chats("Dr. Ito"))
+    assert "ito" not in caught.value.public
 
 
 @pytest.mark.parametrize(
@@ -210,9 +229,9 @@ def test_labels_that_seem_to_be_no_single_classes(classes, warns):
 
 
 @FORMATS
-def test_codes_that_are_equal_as_numbers_get_a_warning(tmp_path, suffix):
+def test_codes_that_are_equal_as_numbers_are_refused_unless_declared(tmp_path, suffix):
     rows = [{"text": f"t{at}", "code": code} for at, code in enumerate(["042.1", "42.1", "7"] * 12)]
-    assert (
-        "equal as numbers" in surveyed("texts", [written(tmp_path / f"a{suffix}", rows)], label="code")[0].warnings[0]
-    )
-    assert not any(merged_codes(["1", "1.0", "Cat", "cat"]))
+    file = written(tmp_path / f"a{suffix}", rows)
+    with pytest.raises(ColumnError, match="equal as numbers"):
+        surveyed("texts", [file], label="code")
+    assert alone("texts", file, label="code", recode={"code": {"verbatim": True}}).num_classes == 3

@@ -13,7 +13,7 @@ from fedjob_client.data._picture_losses import Loss
 from fedjob_client.data.picture_files import _measure_conversion, read_picture
 from fedjob_client.errors import ClientError
 from fedjob_protocol.config import DataConfig
-from tests.support.example_sites import client, surveyed
+from tests.support.example_sites import client, refusal, surveyed
 from tests.unit.client.datasets.test_picture_files import NOISE, saved
 
 RAMP = np.linspace(0, 1, 4096).reshape(64, 64)
@@ -94,8 +94,7 @@ def test_the_loss_of_a_conversion_is_measured(tmp_path, content, window, loss):
 
 
 def test_one_bright_file_hides_no_loss_and_a_window_ends_it(tmp_path):
-    (warning,) = surveyed("images", [scans(tmp_path)])[0].warnings
-    assert "values from 1004 to 1395" in warning
+    assert "values from 1004 to 1395" in refusal("images", scans(tmp_path))
     survey, (data,) = surveyed("images", [tmp_path], window=[1000, 1400])
     assert not survey.warnings
     assert len(np.unique(data.train.x[-1])) == 256
@@ -106,8 +105,8 @@ def test_sites_and_model_have_one_window(tmp_path):
         return client(DataConfig(name="images", path=str(tmp_path), parameters={"window": window}))
 
     scans(tmp_path)
-    assert "differ in window" in survey_here({"a": site([0, 9]), "b": site(None)})[0].errors[0]
+    assert "differ in window" in survey_here({"a": site([0, 9]), "b": site([1000, 1400])})[0].errors[0]
     with pytest.raises(ClientError, match="differs from that of the model"):
-        site(None).prepare(survey_here({"a": site([0, 9])})[1])
+        site([1000, 1400]).prepare(survey_here({"a": site([0, 9])})[1])
     with pytest.raises(ClientError, match="the lowest and then the highest"):
         site([400, 40])

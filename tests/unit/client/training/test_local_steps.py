@@ -1,5 +1,7 @@
 """``training.localSteps`` with built-in models, and where it is refused."""
 
+from itertools import repeat
+
 import numpy as np
 import pytest
 
@@ -14,6 +16,7 @@ from fedjob_client.data.dataset import random_generator
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.trainer import TrainConfig
 from fedjob_operator._validation.rules import _unsupported
+from fedjob_protocol._numerics.seeds import pass_seed
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 from tests.unit.operator.api_samples import spec
@@ -24,7 +27,7 @@ Y = X @ [1.0, -2.0, 0.5]
 
 
 def trained(**settings):
-    model, config = LinearRegression(), TrainConfig(round=1, seed=7, **settings)
+    model, config = LinearRegression(), TrainConfig(round=1, seed=7, job_seed=5, **settings)
     start = {name: np.zeros(shape) for name, shape in model.shapes((3,), None).items()}
 
     def gradient(params, out, rows):
@@ -35,16 +38,44 @@ def trained(**settings):
 
 @pytest.mark.parametrize(("steps", "size"), [(1, 4), (2, 4), (3, 4), (7, 4), (5, 10)])
 def test_the_steps_are_those_of_a_plain_loop(steps, size):
-    generator, w, b, batches = random_generator(7), np.zeros(3), 0.0, []
+    w, b, batches = np.zeros(3), 0.0, []
+    ends_within_pass = size < 10 and steps % 3
+    seeds = (pass_seed(seed=5, number=number) for number in range(steps))
+    generators = map(random_generator, seeds) if ends_within_pass else repeat(random_generator(7))
     for _ in range(steps):
         if not batches:
-            batches, errors = np.split(generator.permutation(10), range(size, 10, size)), []
+            batches, errors = np.split(next(generators).permutation(10), range(size, 10, size)), []
         rows = batches.pop(0)
         errors += [*(error := X[rows] @ w + b - Y[rows])]
         w, b = w - 0.2 * error @ X[rows] / len(rows), b - 0.2 * error.mean()
     params, metrics = trained(local_steps=steps, batch_size=size)
     assert [*params["w"].ravel(), *params["b"].ravel()] == pytest.approx([*w, b])
     assert metrics["loss"] == pytest.approx(np.mean(np.square(errors)))
+
+
+def rows_of_round(number, **settings):
+    model, config = LinearRegression(), TrainConfig(round=number, seed=number, batch_size=2, **settings)
+    start = {name: np.zeros(shape) for name, shape in model.shapes((3,), None).items()}
+    seen = []
+
+    def gradient(params, out, rows):
+        seen.extend(rows.tolist())
+        return model.gradient(params, X[rows], Y[rows], out)
+
+    descend(model, gradient, GradientDescent(start, model, config), len(Y), config, None)
+    return seen
+
+
+@pytest.mark.parametrize("steps", [1, 2, 3, 7])
+def test_a_round_continues_the_pass_over_the_data(steps):
+    rows = [row for number in range(1, 11) for row in rows_of_round(number, local_steps=steps)]
+    passes = np.reshape(rows, (2 * steps, 10))
+    assert (np.sort(passes) == np.arange(10)).all()
+    assert (passes[0] != passes[1]).any()
+
+
+def test_the_seed_of_the_job_orders_a_pass():
+    assert rows_of_round(1, local_steps=4, job_seed=1) != rows_of_round(1, local_steps=4, job_seed=2)
 
 
 def test_the_steps_of_whole_epochs_give_their_bits():

@@ -60,7 +60,7 @@ def test_a_report_names_unread_settings_and_an_update_of_zeros(reads, tmp_path):
         host = HostedClients(a_host_config(Reader), Settings(state_dir=tmp_path))
         reports = [host.call(index, report, step=(1, 0)) for index in (0, 1)]
     assert [item.unread for item in reports] == [READINGS[reads][1]] * 2
-    assert [item.notices for item in reports] == [("ZeroUpdate",), None]
+    assert [item.notices for item in reports] == [("ZeroUpdate", "Idle"), None]
 
 
 def test_masks_hide_all_about_an_update_and_noise_all_that_may_depend_on_data():

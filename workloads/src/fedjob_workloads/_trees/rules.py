@@ -16,6 +16,7 @@ from fedjob_operator._api.resolve import algorithm_title, data_sections
 from fedjob_operator._api.spec import FederatedJobSpec, Training
 from fedjob_operator._api.workload import WorkloadRules
 from fedjob_protocol._registry.builtin import MODELS
+from fedjob_protocol._registry.training_defaults import training_defaults
 
 _PARAMETERS: Final = "spec.model.parameters"
 _TRAINING_REMEDIES: Final = {
@@ -89,9 +90,10 @@ RULES: Final = TreeRules()
 
 def _changed_training_fields(training: Training) -> Iterator[str]:
     """Yield the fields that the user has changed. Kubernetes fills in the defaults, so those cannot be refused."""
+    default_rate = training_defaults(None, {}, training.optimizer)["learning_rate"]
     for name, field in Training.model_fields.items():
         value = getattr(training, name)
-        is_changed = value and value != field.default
+        is_changed = value and value != (default_rate if name == "learning_rate" else field.default)
         if is_changed and name not in _RULED_ELSEWHERE:
             yield name
 

@@ -1,4 +1,4 @@
-"""Find signs of a faulty training in the totals of a round, for warnings in the job's status.
+"""Find signs of a faulty training in the totals of a round, for the job's status.
 
 The aggregator checks them at the commit, since a single client cannot see them, or may not report them in a private
 job.

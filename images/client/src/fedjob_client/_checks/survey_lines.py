@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._numerics.sums import centred
-from fedjob_protocol._survey.reader_warnings import reader_warnings
 from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Leak, Outcome, Sign, SiteSummary
 
 _FLAGS: Final = {
@@ -47,7 +46,7 @@ def column_lines(summary: SiteSummary) -> Iterator[str]:
         yield f"  {column.name}: {_column(column, summary)}"
     yield from _patient_lines(summary)
     yield from (f"  note: {note}" for note in summary.notes)
-    yield from (f"  warning: {line}" for line in reader_warnings(summary))
+    yield from (f"  warning: {line}" for line in summary.warnings or ())
 
 
 def _patient_lines(summary: SiteSummary) -> Iterator[str]:

@@ -43,7 +43,7 @@ def read_inputs(source: Path | bytes, model: CsvColumns, *, is_built_in: bool = 
             remedy = f"it lacks {lacking}" if lacking else "remove the label and all other columns that are no features"
             raise DataError(f"has {len(places)} features, the model takes {model.count}; {remedy}")
         if lacking:
-            notes.append(f"the columns are matched by position, as the file lacks the model's {lacking}")
+            raise DataError(f"lacks the model's {lacking}; name its columns as in the training")
     return matrix(grid, places, FileFormat(), notes, _REMEDY), list(dict.fromkeys(notes))
 
 

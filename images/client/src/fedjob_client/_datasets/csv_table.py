@@ -43,8 +43,8 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     """Read a table of prepared numbers or pixels, without missing values. Nothing is standardised.
 
     The model takes its features in the order of the first client with a header. Other files are matched by name, for up
-    to 2,000 features; files with other names are matched by position, with a warning. A checkpoint does not store the
-    names, so list them in ``features`` if a job starts from a file.
+    to 2,000 features; a file with other names is refused unless its ``features`` list them. A checkpoint does not store
+    the names, so list them in ``features`` if a job starts from a file.
     """
     paths = [path_of(config)]
     if settings.test_path is not None:
@@ -115,13 +115,11 @@ def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = N
 def _matched(train: Split, test: Split) -> list[Split]:
     """Give the held-out examples the order and the names of the training examples."""
     names = keys_of(train.names)
-    heading = train.heading
-    if heading and not are_matched(names, keys_of(test.names)):
-        note = "the file of testPath has other column names, and is matched by position"
-        heading = replace(heading, notes=(note, *heading.notes))
+    if train.x.shape[1] == test.x.shape[1] and not are_matched(names, keys_of(test.names)):
+        raise DataError("data.parameters.testPath: its columns have other names than those of path; name them alike")
     if train.x.shape[1] == test.x.shape[1]:
         test = replace(arranged(test, names), names=train.names)
-    return [replace(train, heading=heading), test]
+    return [train, test]
 
 
 def _count_classes(settings: CsvParameters, tables: list[Split]) -> int | None:

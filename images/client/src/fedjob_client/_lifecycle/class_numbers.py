@@ -29,18 +29,6 @@ MAX_DATASETS: Final = 16
 _WATCHER: Final = ContextVar[tuple[Moment, Callable[[Any], None]] | None]("watcher of loaders", default=None)
 
 
-class _Collated:
-    """Wraps the data set of a loader whose own ``collate_fn`` may change the labels."""
-
-    def __init__(self, dataset: Any) -> None:
-        self.dataset = dataset
-
-
-def _has_default_collate(loader: Any) -> bool:
-    collate = getattr(loader, "collate_fn", None)
-    return getattr(collate, "__module__", "").startswith("torch.utils.data")
-
-
 @contextmanager
 def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
     """Collect the data sets of the loaders that this thread creates, or iterates over.
@@ -59,7 +47,7 @@ def watching_loaders(moment: Moment) -> Iterator[list[Any]]:
         last = dataset
         if len(datasets) < MAX_DATASETS and id(dataset) not in noted and _numbered_parts(dataset):
             noted.add(id(dataset))
-            datasets.append(dataset if _has_default_collate(loader) else _Collated(dataset))
+            datasets.append(dataset)
 
     loader_class = getattr(sys.modules.get("torch.utils.data"), "DataLoader", None)  # without importing PyTorch
     if loader_class:
@@ -93,27 +81,9 @@ def classes_in(dataset: Any) -> list[tuple[Any, Classes]]:
     return numberings
 
 
-def keeps_labels(dataset: Any) -> bool:
-    """Return whether a data set's labels surely follow its numbering: only PyTorch's own wrappers lie above that."""
-    is_torch_wrapper = type(dataset).__module__ == "torch.utils.data.dataset"
-    if is_torch_wrapper:
-        return all(keeps_labels(part) for part in _wrapped(dataset) if _numbered_parts(part))
-    if not _has_numbering(dataset) or _overrides_torchvision(type(dataset)):
-        return False
-    return not any(_numbered_parts(part) for part in _wrapped(dataset))
-
-
 def is_of_a_dataset(declared: Any, trainer: Any) -> bool:
     """Return whether a ``class_to_idx`` is the very one of a data set or loader among a trainer's attributes."""
     return any(part.class_to_idx is declared for dataset in _wrapped(trainer) for part in _numbered_parts(dataset))
-
-
-def _overrides_torchvision(kind: type) -> bool:
-    """Return whether a subclass of a torchvision data set has its own ``__getitem__``, which may change labels."""
-    if not any(base.__module__.startswith("torchvision.") for base in kind.__mro__):
-        return False
-    reader = getattr(kind, "__getitem__", None)
-    return not getattr(reader, "__module__", "").startswith("torchvision.")
 
 
 @cache

@@ -18,7 +18,6 @@ from fedjob_client._lifecycle.class_numbers import (
     as_classes,
     classes_in,
     is_of_a_dataset,
-    keeps_labels,
     watching_loaders,
 )
 from fedjob_client._lifecycle.generators import current_states, set_states
@@ -59,10 +58,6 @@ class MeaningTracker:
         """All classes that its data sets have shown."""
         self._is_from_dataset = False
         """True if the trainer's ``class_to_idx`` is only that of one of its data sets."""
-        self._is_inferred = False
-        """True if the trainer's code may change the labels, so that a conflict is only a warning."""
-        self._has_conflict = False
-        """True if numberings have contradicted each other while `_is_inferred`."""
         self._announced: Classes | None = None
         """The classes that the trainer has shown before its first step."""
         self._pending_error: ClassesError | None = None
@@ -105,8 +100,7 @@ class MeaningTracker:
         meaning = self._read_base(trainer) or Meaning()
         if classes and not _has_personal_classes(trainer):
             numbering = numbering_of(classes, hides_names=self._hides_names)
-            flags = {"is_inferred": self._is_inferred, "has_conflict": self._has_conflict}
-            meaning = meaning.model_copy(update={"classes": numbering, **flags})
+            meaning = meaning.model_copy(update={"classes": numbering})
         is_empty = not (meaning.classes or meaning.base or meaning.frozen)
         return None if is_empty else meaning
 
@@ -140,9 +134,6 @@ class MeaningTracker:
         is_explicit = declared is not None and not self._is_from_dataset
         if declared is not None and (is_explicit or not numberings):
             numberings = [declared]
-        if numberings and not is_explicit:
-            are_labels_certain = _uses_labels(inner) and all(map(keeps_labels, datasets))
-            self._is_inferred |= not are_labels_certain
 
         classes: Classes = {}
         for numbering in numberings:
@@ -151,16 +142,12 @@ class MeaningTracker:
         return classes
 
     def _add(self, classes: Classes) -> None:
-        """Add a numbering to the known classes; raise `ClassesError` if it surely contradicts them."""
+        """Add a numbering to the known classes; raise `ClassesError` if it contradicts them."""
         if classes.items() <= self._known.items():
             return
         number = clash(_pairs(self._known), _pairs(classes))  # a class number on which the two disagree
         if number is not None:
-            if not self._has_conflict:
-                _log.warning("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
-            if self._is_inferred:
-                self._has_conflict = True
-                return
+            _log.warning("one data set has the classes %s, another %s", _listed(self._known), _listed(classes))
             raise ClassesError(  # without names, which may not leave a site
                 "its data sets for training or evaluation number their classes differently: they disagree about the "
                 f"number {number}, and its log lists them; {CLASSES_REMEDY}"
@@ -208,15 +195,6 @@ def _related_numberings(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
         if names & main_names:
             related += numberings
     return related
-
-
-def _uses_labels(trainer: Any) -> bool:
-    """Return whether a batch's labels surely reach the loss as they are: no method on their way is overridden."""
-    if not is_torch_trainer(trainer):
-        return False
-    base = torch_trainer_class()
-    methods = ("train", "fit", "evaluate", "forward", "loss")
-    return all(getattr(getattr(trainer, name), "__func__", None) is getattr(base, name) for name in methods)
 
 
 def _ask_for_held_out(trainer: Any) -> None:

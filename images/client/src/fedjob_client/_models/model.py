@@ -14,7 +14,7 @@ The same seed, data and parameters give the same bits on one type of CPU with th
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, repeat
 from typing import Any, ClassVar, Protocol, TypeAlias
 
 import numpy as np
@@ -246,7 +246,20 @@ def steps_of(config: TrainConfig, examples: int) -> int:
 
 def epochs_of(config: TrainConfig, examples: int) -> int:
     """Return the number of epochs that `descend` begins."""
-    return _divide_up(steps_of(config, examples), _batch_count(config, examples))
+    batches = _batch_count(config, examples)
+    return _divide_up(config.steps_before(batches) + steps_of(config, examples), batches)
+
+
+def orders(config: TrainConfig, examples: int) -> Iterator[Array]:
+    """Yield the shuffled rows of each epoch. The first lacks those that earlier rounds have had of its pass."""
+    batches = _batch_count(config, examples)
+    done = config.steps_before(batches) * config.batch_size
+    generator = random_generator(config.seed)
+    for epoch in range(epochs_of(config, examples)):
+        if config.cuts_passes(batches):
+            generator = random_generator(config.order_seed(batches, epoch))
+        yield generator.permutation(examples)[done:]
+        done = 0
 
 
 def _batch_count(config: TrainConfig, examples: int) -> int:
@@ -280,16 +293,17 @@ def descend(
     Returns:
         The trained parameters, and the last epoch's metrics. Those of each batch are measured before its step.
     """
-    generator = random_generator(config.seed)
     metrics: Metrics = {}
     steps_left = steps_of(config, examples)
     meter = meter_of(config)
     meter.planned_steps = steps_left
-    for epoch in range(1, epochs_of(config, examples) + 1):
+    is_full_batch = config.batch_size >= examples
+    epochs = repeat(None, epochs_of(config, examples)) if is_full_batch else orders(config, examples)
+    for epoch, order in enumerate(epochs, 1):
         loss = 0.0
         correct = 0
-        seen = min(examples, steps_left * config.batch_size)  # with localSteps, the last epoch may end early
-        batches = islice(_batches(generator, examples, config.batch_size, to_device), steps_left)
+        seen = min(examples if order is None else len(order), steps_left * config.batch_size)  # localSteps may end it
+        batches = islice(_batches(order, config.batch_size, to_device), steps_left)
         for number, rows in enumerate(batches, 1):
             steps_left -= 1
             sums = gradient(descent.params, descent.gradient, rows)
@@ -307,13 +321,11 @@ def descend(
     return descent.params, metrics
 
 
-def _batches(
-    generator: np.random.Generator, examples: int, batch_size: int, to_device: Callable[[Array], Array]
-) -> Iterator[Array | None]:
+def _batches(order: Array | None, batch_size: int, to_device: Callable[[Array], Array]) -> Iterator[Array | None]:
     """Yield the rows of each batch of an epoch; ``None`` stands for all rows."""
-    if batch_size >= examples:
+    if order is None:
         yield None
         return
-    order = to_device(generator.permutation(examples))
-    for begin in range(0, examples, batch_size):
+    order = to_device(order)
+    for begin in range(0, len(order), batch_size):
         yield order[begin : begin + batch_size]

@@ -59,13 +59,14 @@ def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     assert task.config is not None
     analysis = mandate.analysis
     config = mandate.config
-    seed = training_seed(seed=config.seed, round_number=task.round, index=config.index)
+    job_seed = task.config.job_seed if analysis.init_from else config.seed  # the former depends on round 0
+    seed = training_seed(seed=job_seed, round_number=task.round, index=config.index)
     if task.seeds != {config.index: seed}:
         yield "the seeds do not follow from the job's"
     rate = analysis.training.learning_rate
     if analysis.lowers_learning_rate and task.config.learning_rate <= rate * _ROUNDING:
         rate = task.config.learning_rate
-    approved = analysis.training.model_copy(update={"seed": seed, "learning_rate": rate})
+    approved = analysis.training.model_copy(update={"seed": seed, "job_seed": job_seed, "learning_rate": rate})
     yield from setting_problems(approved, task.config, "training.")
     if (rule := task.sum_rule) is None:
         return

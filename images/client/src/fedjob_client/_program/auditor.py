@@ -42,7 +42,7 @@ MAX_REPEATED_COLUMNS: Final = 100
 _TRAINING: Final = (
     *paths("training", "epochs", "localSteps", "batchSize", "learningRate", "seed", "proximalMu", "parameters"),
     *paths("training", "mixedPrecision", "gradientAccumulation", "maxGradNorm", "updateType", "localBaseline"),
-    *paths("training", "vectorize", "optimizer.name", "optimizer.parameters"),
+    *paths("training", "jobSeed", "vectorize", "optimizer.name", "optimizer.parameters"),
 )
 _OMITTED_OF_CONFIG: Final = (
     *("jobUid", "jobName", "trainer", "project"),  # the line has these in another form

@@ -210,14 +210,13 @@ class Steps:
         assert posted.config is not None
         job = self._party().job
         number = posted.round
-        expected = {
-            index: training_seed(seed=job.config.seed, round_number=number, index=index) for index in posted.seeds
-        }
+        job_seed = posted.config.job_seed  # all parties sign it
+        expected = {index: training_seed(seed=job_seed, round_number=number, index=index) for index in posted.seeds}
         if posted.sum_rule is None or posted.seeds != expected:
             raise Refusal(
                 ErrorCode.BAD_REQUEST, "a masked sum needs a sumRule, and the seeds that follow from the job's"
             )
-        seeds = {client: job.seed(number, client) for client in posted.clients}
+        seeds = {client: job.seed(job_seed, number, client) for client in posted.clients}
         return posted.model_copy(update={"seeds": seeds, "config": posted.config.model_copy(update={"seed": 0})})
 
     def _run(self, runner: Runner | None, posted: StepTask) -> Runner:

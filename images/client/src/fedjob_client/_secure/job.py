@@ -66,7 +66,7 @@ class SecureJob:
         """Return the part of a task that is the same at all parties, for `context`."""
         return common_part(self.config, task)
 
-    def seed(self, number: int, client: int) -> int:
+    def seed(self, job_seed: int, number: int, client: int) -> int:
         """Return the seed of a client's training; for a site with a rule, that of its place in the rule's list.
 
         The server assigns the indices. If the seed followed from the index, the server could repeat a round with
@@ -75,7 +75,7 @@ class SecureJob:
         rule = self.site.require.secure_aggregation
         if rule is not None:
             client = list(rule.parties.values()).index(self.party.identity.public)
-        return training_seed(seed=self.config.seed, round_number=number, index=client)
+        return training_seed(seed=job_seed, round_number=number, index=client)
 
     def terms(self, wanted: tuple[str, ...] | None = None) -> str | None:
         """Return the digest of the trainer and data settings, in which the listed sites agree; ``None`` without a rule.

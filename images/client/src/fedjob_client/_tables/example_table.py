@@ -21,7 +21,7 @@ from typing_extensions import override
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._datasets.media.images import ImagesParameters
-from fedjob_client._datasets.media.label_warnings import class_doubts, contradictions
+from fedjob_client._datasets.media.label_warnings import Fault, class_doubts, contradictions
 from fedjob_client._datasets.media.listing import Listing
 from fedjob_client._datasets.media.texts import TextsParameters
 from fedjob_client._datasets.offer import offer_of
@@ -44,7 +44,7 @@ from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._survey.reader_warnings import unused_split
+from fedjob_protocol._survey.warnings import unused_split
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import Preparation
@@ -136,7 +136,14 @@ class ExampleTable(SiteTable):
         for warning in dict.fromkeys([*table.warnings, *self.test.table.warnings]):
             _log.warning("%s: %s", table.source, warning)
         if table.split_column is not None:
-            _log.warning("%s: %s", table.source, unused_split(table.split_column))
+            _log.warning("%s", unused_split(table.source, f"column {table.split_column!r}"))
+
+    def refuse_faults(self) -> None:
+        """Raise `ColumnError` for the first finding with which a job would learn from other examples than meant."""
+        for table in (self.train.table, self.test.table):
+            for warning in table.warnings:
+                if isinstance(warning, Fault):
+                    raise ColumnError(f"{table.source}: {warning}", str(warning))
 
     @property
     @override
@@ -268,8 +275,7 @@ class ExampleTable(SiteTable):
         # job's is drafted from the names that the sites have published.
         confirmed = self._offer.classes if isinstance(self._offer, ExampleOffer) else self._parameters.classes
         if not confirmed:
-            yield from listing.class_doubts
-            yield from class_doubts(listing.label.levels)
+            yield from map(Fault, (*listing.class_doubts, *class_doubts(listing.label.levels)))
         tolerated_share = 0 if self.config.name == IMAGES else _AMBIGUOUS_TEXTS
         yield from contradictions(listing.keys[rows], listing.label.values[rows], tolerated_share)
 

@@ -86,7 +86,11 @@ class _ExampleSource(TableSource):
     @cached_property
     @override
     def site(self) -> ExampleTable:
-        return ExampleTable(self.config.data, self.context.shared_data, self.context.threads)
+        site = ExampleTable(self.config.data, self.context.shared_data, self.context.threads)
+        has_noise = self.config.privacy and self.config.privacy.differential  # then no row may decide on a refusal
+        if not has_noise and self.config.role is not Role.SERVER:
+            site.refuse_faults()
+        return site
 
     @property
     @override

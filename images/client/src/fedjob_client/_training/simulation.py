@@ -144,7 +144,8 @@ def _answer(
     training: TrainingConfig,
     make_site: Callable[..., ClientSite],
 ) -> EncodedUpdate:
-    config = training.model_copy(update={"seed": training_seed(seed=training.seed, round_number=number, index=index)})
+    seed = training_seed(seed=training.seed, round_number=number, index=index)
+    config = training.model_copy(update={"seed": seed, "job_seed": training.seed})
     task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
     quantized_names = narrow_tensors(trainer, base.params, config, algorithm.traits)

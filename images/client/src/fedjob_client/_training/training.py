@@ -290,7 +290,6 @@ def _train_once(
         is_secret=privacy_source() is not None,  # a library for differential privacy is loaded
         is_rounded=bool(rounded),
         is_zero=bool(update.num_examples) and _is_zero(delta, base.params),
-        lacks_tensors=getattr(trainer, "lacks_tensors", False),
     )
     report = TrainingReport(
         notices=notices,
@@ -313,7 +312,6 @@ def notices_of(
     is_secret: bool,
     is_rounded: bool,
     is_zero: bool,
-    lacks_tensors: bool = False,
 ) -> tuple[Notice, ...] | None:
     """Return the notices of a training. ``metrics`` are its finite ones, and ``left_out`` names the others."""
     notices = []
@@ -324,9 +322,7 @@ def notices_of(
     if is_rounded:
         notices.append(Notice.ROUNDED)
     if is_zero:
-        notices.append(Notice.ZERO_UPDATE)
-    if lacks_tensors:
-        notices.append(Notice.TENSORS_MISSING)
+        notices += [Notice.ZERO_UPDATE] if metrics else [Notice.ZERO_UPDATE, Notice.IDLE]
     if any(map(is_loss, left_out)) and not any(map(is_loss, metrics)):
         notices.append(Notice.NON_FINITE_LOSS)
     return tuple(notices) or None

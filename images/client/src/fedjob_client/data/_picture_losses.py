@@ -20,7 +20,7 @@ FEWEST_LEVELS: Final = 32
 _SAMPLE_SIDE: Final = 256
 _BULK: Final = 0.99
 """Share of the pixels that are measured, so that a marker or a hot pixel hides no loss."""
-_TOLERATED_SHARE: Final = 0.05
+TOLERATED_SHARE: Final = 0.05
 """If at most this share of the images with more than 8 bits lose grey levels, that is a note instead of a warning.
 
 The outer slices of a scan show little within any window.
@@ -100,6 +100,6 @@ def described(conversions: Sequence[Conversion], *, tells_range: bool) -> tuple[
     if tells_range:
         line += f"; {usual_range(conversions)}"
     beyond_8_bits = sum(conversion.value_range is not None for conversion in conversions)
-    if counts[Loss.GREY_LEVELS] <= _TOLERATED_SHARE * beyond_8_bits:
+    if counts[Loss.GREY_LEVELS] <= TOLERATED_SHARE * beyond_8_bits:
         return [line], warnings
     return [], [line, *warnings]

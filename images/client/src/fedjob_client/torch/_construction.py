@@ -5,7 +5,7 @@ Otherwise ``make_model`` runs again with a new seed, inside `attributes_restored
 start as it would after a restart.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -17,13 +17,13 @@ from fedjob_client.torch._tensors import fingerprint, tensors_of
 
 def write_marks(model: Any) -> dict[str, object]:
     """Return a value for each tensor that changes with a write, also with one that loads equal weights."""
-    marks: dict[str, object] = {}
-    for name, value in tensors_of(model).items():
-        if not torch.nn.parameter.is_lazy(value):
-            # PyTorch counts the writes to each tensor, unless it was created in inference mode.
-            write_count = None if value.is_inference() else value._version  # noqa: SLF001 - has no public name
-            marks[name] = (fingerprint(value), write_count)
-    return marks
+    tensors = {name: value for name, value in tensors_of(model).items() if not torch.nn.parameter.is_lazy(value)}
+    return {name: (fingerprint(tensors[name]), count) for name, count in write_counts(tensors).items()}
+
+
+def write_counts(tensors: Mapping[str, Any]) -> dict[str, int | None]:
+    """Return the writes to each tensor. PyTorch counts them, unless it was created in inference mode."""
+    return {name: None if value.is_inference() else value._version for name, value in tensors.items()}  # noqa: SLF001
 
 
 @contextmanager

@@ -8,11 +8,9 @@ Names with one underscore belong to the user's subclass. Ours have two, or begin
 them.
 """
 
-import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
-from itertools import chain
 from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
@@ -29,7 +27,7 @@ from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as fates
 from fedjob_client.torch._batches import on_device as on_device  # noqa: PLC0414 - released here
 from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
-from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_marks
+from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_counts, write_marks
 from fedjob_client.torch._counting import default_count, with_checked_counts
 from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
 from fedjob_client.torch._device import (
@@ -46,8 +44,10 @@ from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._late_adapters import refusing_adapters
 from fedjob_client.torch._loop import Loop
 from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
+from fedjob_client.torch._passes import Passes
 from fedjob_client.torch._pictures import Pictures
 from fedjob_client.torch._proximal import check_term, each_step, step_hook
+from fedjob_client.torch._schedulers import following_round
 from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.torch._stepper import Stepper, planned_steps
@@ -60,8 +60,6 @@ from fedjob_protocol.training import Precision
 MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 """PyTorch's own attributes of every module."""
 Fit: TypeAlias = Callable[[TrainConfig], tuple[int, Mapping[str, Any]]]
-
-_log = logging.getLogger(__name__)
 
 
 class TorchTrainer:
@@ -105,7 +103,7 @@ class TorchTrainer:
     _fedjob_halves: Mapping[str, str] | None = None
     """The tensors that were in 16 bits after the last call. The client may download them in that type."""
     BOOKKEEPING: Final = frozenset(
-        {"context", "device", "device_problem", "model", "lacks_tensors", "num_test_examples"}
+        {"context", "device", "device_problem", "model", "num_test_examples"}
         | {"_fedjob_initial", "_fedjob_buffers", "_fedjob_first_modes", "_fedjob_write_marks", "_fedjob_fates"}
         | {"_fedjob_scratch_buffers", "_fedjob_stepped_on_cpu", "_fedjob_gpus_seen", "_fedjob_test_loader_examples"}
         | {"_fedjob_halves"}
@@ -122,7 +120,6 @@ class TorchTrainer:
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
-        self.lacks_tensors = False
         self._fedjob_write_marks = write_marks(self.model) if self.shared == "all" else None
         if self.shared != "all":
             self._fedjob_tensors()  # refuses settings that do not fit the module
@@ -253,34 +250,28 @@ class TorchTrainer:
         Returns:
             The number of training examples, which is the weight of the update, and metrics by name.
         """
-        loader = self.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
+        passes = Passes(self, config)
         parameters = [item for item in self.model.parameters() if item.requires_grad]
-        size = self._fedjob_epoch_size(loader) if config.local_steps else None
         meter = meter_of(config)
-        meter.planned_steps = planned_steps(loader, config)
-        loader = in_whole_batches(with_checked_counts(loader, self, config.batch_size))
+        meter.planned_steps = planned_steps(passes.loader, config)
         stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
         sums = Means()
         skipped = 0
         with self.__default_loop(stepper, config) as loop:
             loop.meter = meter
-            most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
-            for epoch in range(1, most_epochs + 1):
-                batches = chain(loader)  # an iterator, so that _fedjob_count_rest continues where the loop stops
+            for epoch, loader in enumerate(passes, 1):
                 previous_count = sums.count
-                sums, skipped = loop.epoch(batches)
+                sums, skipped = loop.epoch(in_whole_batches(with_checked_counts(loader, self, config.batch_size)))
                 if previous_count and not sums.count:
                     raise DataError(
                         f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
                     )
                 config.on_epoch(epoch, sums.means())
-                if config.local_steps and size is None:
-                    size = sums.count + skipped + self._fedjob_count_rest(batches, config)
-                if config.local_steps and (stepper.is_done or not sums.count):
+                if stepper.is_done:
                     break
         if not sums.count:
             return 0, sums.means()
-        examples = size or (sums.count + skipped)
+        examples = passes.examples or (sums.count + skipped)
         return examples, sums.means()
 
     # For the client
@@ -321,21 +312,26 @@ class TorchTrainer:
             seed_training(config.seed)
             self.model.train()
             constants = fates.constants_of(self.model, self._fedjob_fates)
+            writes = write_counts(tensors)
             watched_fit = self._fedjob_scratch_buffers.watched(self, fit)
-            with refusing_adapters(self):
+            with refusing_adapters(self), following_round(self, config.round):
                 count, metrics, sizes = self.__hooked_fit(watched_fit, config, tensors)
             changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
             if self._fedjob_only_reads_params("train"):  # then no code of a subclass follows, which may need gradients
                 torch.nn.Module.zero_grad(self.model)  # frees memory for the difference
             delta, lost = start.changes(self._fedjob_tensors())
+            if config.round > 1 and writes == write_counts(tensors) and not any(item.any() for item in delta.values()):
+                metrics = {}  # the loop has not run, so they are stale, and would pass for convergence
             self.__note_halves()
             # Changed constants have to be scratch buffers, which cannot be verified in the processes of other ranks.
             if changed and len(self._fedjob_rank_devices()) > 1:
                 raise fates.lost_error(changed)
             self._fedjob_scratch_buffers.admit(self, changed, params, config)
         if lost:
-            self.lacks_tensors = True
-            _log.info("the job's model lacks %s, which the training changes", shortened(lost, 10))
+            raise TrainerError(
+                f"the job's model lacks {shortened(lost, 10)}, which the training changes; start a new job from this "
+                "model with model.initFrom"
+            )
         return Update(delta=delta, num_examples=count, metrics=metrics, step_sizes=sizes)
 
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
@@ -429,14 +425,6 @@ class TorchTrainer:
         examples = len(loader.sampler)
         dropped: int = examples % loader.batch_size if loader.drop_last else 0
         return examples - dropped
-
-    def _fedjob_count_rest(self, batches: Iterable[Any], config: TrainConfig) -> int:
-        """Count the examples that ``training.localSteps`` has not reached, since they belong to the weight."""
-        total = 0
-        for batch in batches:
-            config.check_cancelled()
-            total += self.count(batch)
-        return total
 
     def __new_optimizer(self, parameters: Sequence[Any], config: TrainConfig) -> Any:
         is_own = getattr(self.make_optimizer, "__func__", None) is not TorchTrainer.make_optimizer

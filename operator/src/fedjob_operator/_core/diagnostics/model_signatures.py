@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
-from fedjob_operator._api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.conditions import failed
@@ -17,12 +16,11 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodRole
 from fedjob_protocol._codes.reasons import ENDS_JOB, Reason
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._records.model_signature import Meaning, disagreement, doubt
+from fedjob_protocol._records.model_signature import Meaning, disagreement
 from fedjob_protocol._schemas.study_result import with_site_names
 from fedjob_protocol._steps.api import ClientAnswer
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 
-CLASSES_DIFFER: Final = "ClassesDiffer"
 EVALUATOR: Final = -1
 """The index that stands for the evaluator among those of the clients."""
 
@@ -40,21 +38,6 @@ def compare_evaluations(context: Context, record: RoundRecord) -> Step | None:
         if answer.reason in ENDS_JOB:
             return _failure(context, f"{_program_name(context.job, client)}: {answer.message}", Reason(answer.reason))
     return _failure(context, disagreement(_round_signatures(context, record), partial(_program_name, context.job)))
-
-
-def with_class_warning(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
-    """Warn once if the classes differ between the data sets of custom trainers.
-
-    That does not fail the job, since their code may map the classes to a common numbering.
-    """
-    known = status.warnings or ()
-    if any(earlier.reason == CLASSES_DIFFER for earlier in known):
-        return status
-    message = doubt(_round_signatures(context, record), partial(_program_name, context.job))
-    if message is None:
-        return status
-    warning = JobWarning(reason=CLASSES_DIFFER, round=record.round, message=message)
-    return status.model_copy(update={"warnings": (warning, *known)[:MAX_WARNINGS]})
 
 
 def evaluations_of(context: Context, record: RoundRecord) -> Iterator[tuple[int, ClientAnswer]]:

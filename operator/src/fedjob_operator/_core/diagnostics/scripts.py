@@ -2,24 +2,26 @@
 
 from typing import Final
 
-from fedjob_operator._api.resolve import scripts_of, traits
+from fedjob_operator._api.resolve import has_flower_app, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol._messages.trial import UNCHANGED_REMEDY
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 
-UNTRAINED: Final = f"every update was all zeros, so the model is unchanged; {UNCHANGED_REMEDY}"
+UNTRAINED: Final = (
+    "every update was all zeros, so the model is unchanged; "
+    f"a trainer has to return its change; in a script, {UNCHANGED_REMEDY}"
+)
 
 
 def must_train(spec: FederatedJobSpec) -> bool:
-    """Return whether a job has no use unless its scripts change the model.
+    """Return whether a job has no use unless it changes the model.
 
     Others may leave it alone: to evaluate a given model, to train only personal layers, or with a user's algorithm.
     """
-    has_only_scripts = len(scripts_of(spec)) == len(spec.client_groups)
     has_other_use = spec.model.init_from or spec.model.exclude or spec.strategy.name not in STRATEGIES
-    return has_only_scripts and traits(spec).trains and not has_other_use
+    return traits(spec).trains and not has_other_use and not has_flower_app(spec)
 
 
 def is_untrained(spec: FederatedJobSpec, before: FederatedJobStatus, record: RoundRecord) -> bool:

@@ -12,7 +12,6 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.diagnostics.on_demand_warnings import on_demand_warnings
 from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
@@ -35,8 +34,6 @@ MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
     "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
     "values to about 1",
-    Notice.TENSORS_MISSING: "the model lacks tensors that training changes at {}, whose log names them; to share them, "
-    "start a new job from this model with spec.model.initFrom",
 }
 
 
@@ -67,7 +64,6 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from _silence_warnings(job, record)
     yield from site_warnings(job, record)
-    yield from on_demand_warnings(job, record)
     yield from regression_warnings(record)
     yield from _notice_warnings(job, record)
     yield from _partial_metrics(job, record)

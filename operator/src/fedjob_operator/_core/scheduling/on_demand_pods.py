@@ -21,7 +21,7 @@ from fedjob_operator._api.status import CurrentRound
 from fedjob_operator._api.types import EvaluationMode, IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.quorum import quorum_loss
-from fedjob_operator._core.scheduling.selection import select
+from fedjob_operator._core.scheduling.selection import job_seed, select
 from fedjob_operator._core.state.clients import (
     PodSlot,
     is_due,
@@ -115,7 +115,7 @@ def _next_participants(job: FederatedJob, current: CurrentRound, candidates: Col
     number = current.number + 1
     if number > job.spec.rounds:
         return ()
-    return select(seed=job.spec.seed, round_number=number, resample=0, candidates=candidates, count=_round_size(job))
+    return select(seed=job_seed(job), round_number=number, resample=0, candidates=candidates, count=_round_size(job))
 
 
 def _turns(

@@ -10,10 +10,11 @@ from hashlib import sha256
 from heapq import nsmallest
 
 from fedjob_operator._api.resolve import clients_per_round, over_select, traits
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.context import Context
-from fedjob_protocol._numerics.seeds import SEED_BITS, init_seed, training_seed
+from fedjob_protocol._numerics.seeds import SEED_BITS, continued_seed, init_seed, training_seed
 
-__all__ = ["SEED_BITS", "draw", "init_seed", "select", "training_seed"]
+__all__ = ["SEED_BITS", "draw", "init_seed", "job_seed", "select", "training_seed"]
 
 
 def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:
@@ -22,7 +23,7 @@ def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[
     Removing a candidate does not change the order of the others, so the next in rank replaces a lost client.
 
     Args:
-        seed: ``spec.seed``.
+        seed: The `job_seed`.
         round_number: The round.
         resample: Number of earlier selections for this round.
         candidates: Client indices that are not lost.
@@ -69,4 +70,11 @@ def draw(context: Context, *, round_number: int, resample: int) -> tuple[int, ..
     if direction := context.seen.direction:  # a Flower ServerApp chooses the participants
         current = context.status.current_round
         return current.selected if current and current.number == round_number else direction.participants
-    return select(seed=spec.seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
+    seed = job_seed(context.job)
+    return select(seed=seed, round_number=round_number, resample=resample, candidates=candidates, count=count)
+
+
+def job_seed(job: FederatedJob) -> int:
+    """Return the seed of selections and trainings. Partition and held-out rows always follow ``spec.seed``."""
+    digest = job.status.initial_digest
+    return continued_seed(seed=job.spec.seed, digest=digest) if digest else job.spec.seed

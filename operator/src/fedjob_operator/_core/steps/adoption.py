@@ -69,6 +69,8 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
         "privacy": spent_after(spec, status.privacy, record),
         "utilization": utilization_after(context, record),
     }
+    if record.round == 0 and spec.model.init_from:
+        update["initial_digest"] = record.digest
     if metrics:
         update["metrics"] = row.metrics
         if spec.objective and spec.objective.metric in metrics and may_be_best(status, record, problem):

@@ -9,13 +9,14 @@ gets the job's order in its tasks, as hashes of the names.
 from collections.abc import Iterator
 from typing import Final, TypeVar
 
-from fedjob_operator._api.resolve import min_reports
+from fedjob_operator._api.resolve import built_in_data, has_on_demand_pods, min_reports
 from fedjob_operator._api.status import ColumnsStatus
 from fedjob_operator._core.state.clients import client_group, site_name
 from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._tables.csv_columns import CsvColumns, are_matched, hashed, only_in
 from fedjob_protocol.wire import Message
 
@@ -56,22 +57,19 @@ def compare_columns(context: Context) -> Step | None:
     status = context.status
     fixed = status.columns
     if fixed is None:
-        return None
+        return _without_order(context)
     notes = list(fixed.notes)
     warnings = list(fixed.warnings)
     for pod, name, columns in _files(context):
         new_notes = [note for note in columns.notes if not any(note in old for old in notes)]
         notes += [f"{name}: {note}"[:MAX_TEXT] for note in new_notes]
-        if problem := _other_label(columns, fixed):
-            is_fatal = True
-        elif problem := _other_shape(columns, fixed):
-            is_fatal = _needs_same_shape(context, pod)
-        else:
-            problem = _other_names(context, columns, fixed)
-            is_fatal = False
-        has_trained = status.rounds.committed >= 1
-        if is_fatal and not has_trained:
-            return failed(context, status, Reason.TABLE_MISMATCH, f"{name} {problem}")
+        problem = _other_shape(columns, fixed)
+        # Another shape fails that client's own training, but other columns would be averaged without any error.
+        mistake = _other_label(columns, fixed) or (None if problem else _other_names(context, pod, columns, fixed))
+        if problem and status.rounds.committed < 1 and _needs_same_shape(context, pod):
+            mistake = mistake or problem
+        if mistake:
+            return failed(context, status, Reason.TABLE_MISMATCH, f"{name} {mistake}")
         if problem:
             warnings.append(f"{name} {problem}"[:MAX_TEXT])
     distinct_warnings = tuple(dict.fromkeys(warnings))
@@ -79,6 +77,23 @@ def compare_columns(context: Context) -> Step | None:
     if updated == fixed:
         return None
     return Step(status=status.model_copy(update={"columns": updated}))
+
+
+def _without_order(context: Context) -> Step | None:
+    """Fail a job with pods on demand whose first client has fixed no order for the files of the others."""
+    spec = context.spec
+    if context.status.start_time is None or not has_on_demand_pods(spec):
+        return None
+    groups = [group for group in spec.client_groups if built_in_data(spec, group) == "csv"]
+    sources = [effective_data(spec.data, group.data) for group in groups]
+    files = {(data.claim_name, data.path) for data in sources}
+    if len(files) < 2 or all(data.parameters.get("features") for data in sources):
+        return None
+    message = (
+        "with clientPods PerRound the first client fixes the order of csv columns, but it has told none; make "
+        f"{groups[0].name} the first group, or list the columns in data.parameters.features"
+    )
+    return failed(context, context.status, Reason.TABLE_MISMATCH, message)
 
 
 def _needs_same_shape(context: Context, pod: PodView) -> bool:
@@ -139,22 +154,27 @@ def _other_shape(columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
     return None
 
 
-def _other_names(context: Context, columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
-    """Return a warning if the names do not show which column of a file is which input of the model."""
+def _other_names(context: Context, pod: PodView, columns: CsvColumns, fixed: ColumnsStatus) -> str | None:
+    """Return a message if the names do not show which column of a file is which input of the model."""
     names = fixed.model.names
     origin = context.status.origin
     if columns.names == names or list(map(hashed, columns.names)) == list(map(hashed, names)):
         return None
     if not are_matched(columns.names, names):
+        spec = context.spec
+        own = client_group(context.job, pod.index).data if pod.role is PodRole.CLIENT else spec.evaluation.data
+        if effective_data(spec.data, own).parameters.get("features"):  # the user has stated their order
+            return None
         return (
             f"has {'other column names than' if columns.names else 'no column names, unlike'} {fixed.source}"
-            f"{_difference(columns, fixed)}; the columns are matched by position, so check their order or rename them"
+            f"{_difference(columns, fixed)}; name them alike, or list them in its data.parameters.features in "
+            "the order of the model"
         )
     knows_initial_order = bool(origin and origin.columns)
     if context.spec.model.init_from and not knows_initial_order:
         return (
-            f"has its columns in another order than {fixed.source}, whose order the initial model is taken to have; "
-            "if it has another, list that in data.parameters.features"
+            f"has its columns in another order than {fixed.source}, and the initial model does not tell its own; "
+            "list that in data.parameters.features"
         )
     return None
 

@@ -27,8 +27,8 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.model_signatures import (
     compare_evaluations,
     reported_disagreement,
-    with_class_warning,
 )
+from fedjob_operator._core.diagnostics.round_faults import round_fault
 from fedjob_operator._core.diagnostics.sizing import announced_size, full_volume_advice
 from fedjob_operator._core.diagnostics.transfers import given_up
 from fedjob_operator._core.scheduling.leadership import await_standbys
@@ -302,9 +302,10 @@ def _committed(context: Context, current: CurrentRound, view: RoundView | None) 
         return evaluate(context, record).acting(*(_held_calls(ahead) if ahead else ()))
     status = adopted(context, record)
     status = with_overdue(context, status, current, record.failed)  # notes the clients that have missed the deadline
-    status = with_class_warning(context, status, record)
     if status.best is None and (problem := missing_objective(context.spec, record)):
         return failed(context, status, Reason.INVALID_SPEC, problem)
+    if fault := round_fault(context.job, record):
+        return failed(context, status, *fault)
     return Step(status=concluded(context, status, record))
 
 

@@ -15,7 +15,7 @@ from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
 from fedjob_operator._api.status import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.scheduling.selection import init_seed, training_seed
+from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
 from fedjob_operator._core.scheduling.startup import model_origin
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
 from fedjob_operator._core.state.clients import client_group, pod_clients
@@ -105,7 +105,8 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     return TrainingConfig(
         **settings,
         proximal_mu=mu,
-        seed=training_seed(seed=job.spec.seed, round_number=round_number, index=index),
+        job_seed=job_seed(job),
+        seed=training_seed(seed=job_seed(job), round_number=round_number, index=index),
     )
 
 
@@ -138,7 +139,7 @@ def _training_work(
     return {
         "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
         "config": training_config(job, round_number=number, index=pod.index),
-        "seeds": {index: training_seed(seed=job.spec.seed, round_number=number, index=index) for index in clients},
+        "seeds": {index: training_seed(seed=job_seed(job), round_number=number, index=index) for index in clients},
         "best_round": job.status.best.round if job.status.best and has_own_models else None,
         "guests": guests_among(context, current, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),

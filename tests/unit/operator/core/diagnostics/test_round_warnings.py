@@ -1,7 +1,8 @@
-"""Warnings about a doubtful round, and the rounds that look alike but are sound."""
+"""Warnings about a doubtful round, faults that fail a job, and the rounds that look alike but are sound."""
 
 import pytest
 
+from fedjob_operator._core.diagnostics.round_faults import round_fault
 from fedjob_operator._core.diagnostics.round_warnings import round_warnings
 from fedjob_protocol.aggregator_api import ClientEvaluation
 from tests.support.builders import a_job, contribution, record
@@ -27,8 +28,6 @@ def answered(**fields):
 DOUBTFUL = {
     "update of client 1 in round 2 is all zeros": (OWN, reported(2, notices=("ZeroUpdate",))),
     "update of all clients together in round 1": (a_job(), record(1, 0, 1, is_zero_total=True)),
-    "client 1 did not read FedProx's mu in round 1": (OWN, reported(1, unread=("proximal_mu", "of a newer peer"))),
-    "did not read training.learningRateSchedule": (SCHEDULED, reported(2, unread=("learning_rate", "epochs"))),
     "not known at client 1; set self.num_test_examples": (OWN, answered(metrics=LOSS)),
 }
 SOUND = {
@@ -51,3 +50,37 @@ def test_a_doubtful_round_has_one_warning(words):
 def test_a_sound_round_has_none(case):
     job, done = SOUND[case]
     assert list(round_warnings(job.accepted().build(), done)) == []
+    assert round_fault(job.accepted().build(), done) is None
+
+
+IDLE = {"notices": ("ZeroUpdate", "Idle")}
+FAULTY = {
+    "client 1 did not read FedProx's mu in round 1": ("SettingIgnored", OWN, reported(1, unread=("proximal_mu",))),
+    "did not read training.learningRateSchedule": ("SettingIgnored", SCHEDULED, reported(2, unread=("learning_rate",))),
+    "client 1 did not change the model in round 2": ("ModelUnchanged", OWN, reported(2, **IDLE)),
+    "the tensor 'var' below zero": ("NegativeVariance", OWN, record(3, 0, 1, negative_variances=("var",))),
+}
+ALLOWED = {
+    "it has metrics, so it may have converged": (OWN, reported(2, notices=("ZeroUpdate",))),
+    "round 1 may warm up": (OWN, reported(1, **IDLE)),
+    "only personal layers train": (OWN.having(model={"name": "own", "exclude": ["head.*"]}), reported(2, **IDLE)),
+    "a median expects faulty clients": (OWN.having(strategy={"name": "Median"}), reported(2, **IDLE)),
+    "nobody has set the rate": (
+        OWN.having(training={"optimizer": {"name": "Adam"}}),
+        reported(1, unread=("learning_rate",)),
+    ),
+}
+
+
+@pytest.mark.parametrize("words", FAULTY)
+def test_a_round_that_did_not_run_as_declared_fails_the_job(words):
+    expected, job, done = FAULTY[words]
+    reason, message = round_fault(job.accepted().build(), done)
+    assert reason == expected
+    assert words in message
+
+
+@pytest.mark.parametrize("case", ALLOWED)
+def test_a_similar_round_does_not(case):
+    job, done = ALLOWED[case]
+    assert round_fault(job.accepted().build(), done) is None

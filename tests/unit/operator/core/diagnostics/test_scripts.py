@@ -29,15 +29,14 @@ def after(*, was_untrained):
         (with_zeros(2, 0), True, False),
     ],
 )
-def test_a_model_is_untrained_until_one_update_moves_it(committed, was_untrained, expected):
-    assert is_untrained(SCRIPT.build().spec, after(was_untrained=was_untrained), committed) == expected
+@pytest.mark.parametrize("job", [SCRIPT, a_job(), a_job().clients(2, trainer="own:Trainer")])
+def test_a_model_is_untrained_until_one_update_moves_it(job, committed, was_untrained, expected):
+    assert is_untrained(job.build().spec, after(was_untrained=was_untrained), committed) == expected
 
 
 @pytest.mark.parametrize(
     "job",
     [
-        a_job(),
-        a_job().clients(2, trainer="own:Trainer"),
         SCRIPT.having(model={"name": "own", "initFrom": {"file": "model.npz"}}),
         SCRIPT.having(model={"name": "own", "exclude": ["head.*"]}),
     ],

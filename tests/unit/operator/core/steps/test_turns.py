@@ -5,17 +5,18 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.status import SurveyStatus
-from fedjob_operator._core.diagnostics.status_warnings import with_warnings
 from fedjob_operator._core.state.actions import AskClients, OpenRound, RecordEvaluation
 from fedjob_operator._core.state.conditions import is_progress_only
+from fedjob_operator._core.state.context import LOCAL, Context
 from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_operator._core.steps.csv_columns import compare_columns
 from fedjob_operator._observations import Observations
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._steps.api import ClientAnswer, StepTask, StepView
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import ModelReference
-from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, record, seen, settled
+from tests.support.builders import a_job, at, chain_digest, of_type, only, pod, seen, settled
 from tests.support.cohorts import cohort, trainers
 from tests.unit.operator.core.scheduling.test_on_demand_pods import made, queued, released
 
@@ -201,15 +202,14 @@ def test_a_site_that_hangs_and_cannot_be_spared_gets_the_last_turn(surveyed):
     assert len(only(step, OpenRound).spec.survey.sites) == 4
 
 
-# Warnings
+# Columns
 
-MIXED = [{"name": "a", "replicas": 1}, {"name": "b", "replicas": 2, "data": {"name": "csv", "path": "/b.csv"}}]
+FILES = [{"name": name, "replicas": 1, "data": {"name": "csv", "path": f"/{name}.csv"}} for name in "bc"]
+LISTED = [group | {"data": group["data"] | {"parameters": {"features": ["x", "y"]}}} for group in FILES]
 
 
-@pytest.mark.parametrize(
-    ("fields", "reasons"),
-    [({}, []), ({"clientGroups": MIXED}, ["ColumnsNotMatched"]), ({"clientGroups": MIXED, "clientPods": "PerJob"}, [])],
-)
-def test_the_job_warns_where_permanent_pods_give_another_model(fields, reasons):
-    done = record(1, 0, 1, 2)
-    assert [each.reason for each in with_warnings(JOB.having(**fields).accepted().build(), (), done)] == reasons
+@pytest.mark.parametrize(("groups", "fails"), [(FILES, True), (FILES[:1], False), (LISTED, False)])
+def test_files_whose_order_no_client_has_fixed_fail_the_job(groups, fails):
+    job = JOB.having(clientGroups=[{"name": "a", "replicas": 1}, *groups]).committed(0).build()
+    step = compare_columns(Context(job=job, seen=seen().observed, now=at(0), platform=LOCAL))
+    assert ("fixes the order of csv columns" in str(step)) == fails

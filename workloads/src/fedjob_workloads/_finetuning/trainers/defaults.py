@@ -1,12 +1,13 @@
 """Choose the rounds, batch size, learning rate and strategy that ``fedjob init`` writes for a fine-tuning job.
 
-They depend on the architecture of the base, whose files are pinned at that point. They are only a draft: a running job
-reads its settings from the manifest.
+They depend on the architecture of the base, whose files are pinned at that point. The manifest's own defaults cannot,
+since the operator never reads a base.
 """
 
 from typing import Any, Final
 
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.training_defaults import training_defaults
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._finetuning.declaration import LoraParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase, check_fit
@@ -26,13 +27,16 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     """
     traits = model_traits(model)
     check_fit(model, traits.data_set, pinned)
+    parameters = _model_parameters(traits, pinned, lora=lora)
+    defaults = training_defaults(model, parameters, None)
+    rate = _learning_rate(pinned, lora=lora, has_images=traits.data_set == "images")
     spec: dict[str, Any] = {
         "rounds": 5 if traits.data_set == "texts" else 8,
-        "model": {"name": model, "parameters": _model_parameters(traits, pinned, lora=lora)},
+        "model": {"name": model, "parameters": parameters},
         "training": {
             "epochs": 1,
-            "batchSize": _batch_size(traits),
-            "learningRate": _learning_rate(pinned, lora=lora, has_images=traits.data_set == "images"),
+            "batchSize": defaults["batch_size"],
+            "learningRate": rate or defaults["learning_rate"],
             "learningRateSchedule": {"name": "Cosine"},
             "optimizer": {"name": "Adam"},
         },
@@ -56,12 +60,6 @@ def _model_parameters(traits: ModelTraits, pinned: PinnedBase, *, lora: bool) ->
     return {name: value for name, value in parameters.items() if value}
 
 
-def _batch_size(traits: ModelTraits) -> int:
-    if traits.generates_text:
-        return 4
-    return 16 if traits.data_set == "texts" else 32
-
-
 def _architecture(pinned: PinnedBase) -> str:
     return str(pinned.config.get("architecture" if pinned.is_timm else "model_type"))
 
@@ -70,11 +68,12 @@ def _is_convolutional(pinned: PinnedBase) -> bool:
     return any(name in _architecture(pinned) for name in CONVOLUTIONAL)
 
 
-def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float:
+def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float | None:
+    """Return the rate for an architecture; ``None`` if the default suits it."""
     if _is_convolutional(pinned):
         return 0.002 if lora else 0.003
     if lora:
-        return 0.0005
+        return None
     # Wide models do not survive BERT's usual rate, and narrow encoders of text need more.
     rate = _BERT_RATE
     width = pinned.config.get("hidden_size")

@@ -81,21 +81,13 @@ def _question_as_chat(item: PromptAnswer) -> Chat:
 
 
 def _chat_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int]) -> Tokens:
-    """Return the tokens of any chat. An answer that opens the chat and is its only one is not learned."""
+    """Return the tokens of a chat up to its last answer. One that opens the chat and is its only one is not learned."""
     last_answer_turn = max((turn for turn, message in enumerate(chat) if message["role"] == ASSISTANT), default=0)
-    tokens = Tokens(ids=[], is_learned=[])
-    if last_answer_turn > 0:
-        given = sum(message["role"] == ASSISTANT for message in chat[: prompt_length(chat)])
-        tokens = _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops, given)
-        if last_answer_turn == len(chat) - 1:
-            return tokens
-    # Messages after the last answer teach nothing. They stay, since the length of a batch affects the last bits of the
-    # model, which must be those of earlier releases.
-    ids, _ = encoded(tokenizer, rendered(tokenizer, chat))
-    has_same_beginning = ids[: len(tokens.ids)] == tokens.ids
-    if not has_same_beginning:
-        return tokens
-    return Tokens(ids, tokens.is_learned + [False] * (len(ids) - len(tokens.ids)))
+    if last_answer_turn == 0:
+        ids, _ = encoded(tokenizer, rendered(tokenizer, chat))
+        return Tokens(ids, [False] * len(ids))
+    given = sum(message["role"] == ASSISTANT for message in chat[: prompt_length(chat)])
+    return _answered_tokens(tokenizer, chat[: last_answer_turn + 1], base_stops, given)
 
 
 def _answered_tokens(tokenizer: Any, chat: Chat, base_stops: frozenset[int], given: int) -> Tokens:

@@ -14,14 +14,23 @@ from fedjob_client.errors import DataError
 
 Chat: TypeAlias = list[dict[str, Any]]
 """The first message also has the chat's ``tools``, if there are any."""
-_ROLES: Final = {"human": "user", "gpt": "assistant"}
-"""As ShareGPT names them."""
+_ROLES: Final = {
+    **{role: role for role in ("system", "developer", "user", "tool", "function", "ipython", "observation")},
+    **dict.fromkeys(("assistant", "gpt", "model", "bot", "ai"), "assistant"),
+    "human": "user",
+}
+"""Only ``assistant`` is learned, so any other name for it would lose the answers."""
 _ALIASES: Final = {"from": "role", "value": "content"}
 _EMPTY: Final[tuple[object, ...]] = (None, "", [], {})
 
 
 class NoExampleError(DataError):
     """A value does not have the form of its column. The message follows "line 3", for example, and quotes no cell."""
+
+    def __init__(self, message: str, detail: str = "") -> None:
+        super().__init__(message)
+        self.detail = detail
+        """An addition that stays at the site."""
 
 
 class PromptedChat(list[dict[str, Any]]):
@@ -89,7 +98,10 @@ def _message(fields: Mapping[str, Any]) -> dict[str, Any]:
     if not (isinstance(role, str) and role.strip() and isinstance(content, str)):
         raise NoExampleError("has a message without a role, or whose content is no text; correct or remove it")
     role = text_of(role).strip().lower()
-    message: dict[str, Any] = {"role": _ROLES.get(role, role), "content": text_of(content)}
+    if role not in _ROLES:
+        problem = "has a message with an unknown role; call it system, user, assistant or tool"
+        raise NoExampleError(problem, f" (it is {role[:40]!r})")
+    message: dict[str, Any] = {"role": _ROLES[role], "content": text_of(content)}
     if calls:
         message["tool_calls"] = [_with_parsed_arguments(call) for call in calls]
     if role == "tool":

@@ -1,19 +1,18 @@
 """Find signs that labels are not one class for each example. No warning quotes a label, which may be rare.
 
 A site runs these checks on the labels of its images or texts before the training. They find lists such as ``a|b``, the
-words of a split, codes that merge as numbers, and equal examples with different labels.
+words of a split, and equal examples with different labels.
 """
 
 import re
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
 from typing import Final
 
 import numpy as np
 
 from fedjob_client._datasets.split_column import is_split_column
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._tables.keys import is_number, value_key
 
 CONFIRM_CLASSES: Final = "if the classes are right, list them in data.parameters.classes"
 _LIST_SEPARATOR: Final = re.compile(r"[|;]|', '")
@@ -21,8 +20,14 @@ _ANY_SEPARATOR: Final = re.compile(r"[|;,+/&]")
 _BLANK: Final = re.compile(" ")
 
 
+class Fault(str):
+    """A finding among a table's warnings that refuses the job. A site's drafts and logs show it like the others."""
+
+    __slots__ = ()
+
+
 def class_doubts(classes: Collection[str]) -> Iterator[str]:
-    """Yield warnings about a site's classes, given their normalised names."""
+    """Yield the doubts about a site's classes, given their normalised names."""
     if _are_combinations(classes):
         problem = "some labels seem to list several classes, as in a|b, and each combination counts as another class"
         yield f"{problem}; give each example one label; {CONFIRM_CLASSES}"
@@ -43,17 +48,6 @@ def _are_combinations(classes: Collection[str]) -> bool:
 
 def _parts(label: str, separator: re.Pattern[str]) -> set[str]:
     return {part.strip(" []'") for part in separator.split(label)} - {""}
-
-
-def merged_codes(spellings: Iterable[str]) -> Iterator[str]:
-    """Yield a warning if labels differ as codes, but not as numbers. Programs write 1 as 1.0, so that is no sign."""
-    codes: defaultdict[str, set[str]] = defaultdict(set)
-    for spelling in map(str.strip, spellings):
-        if is_number(spelling):
-            codes[value_key(spelling)].add(spelling.removesuffix(".0"))
-    if any(len(alike) > 1 for alike in codes.values()):
-        problem = "labels that are equal as numbers, such as 01.5, 1.5 and 1.50, count as one class"
-        yield f"{problem}; if they are different codes, put a letter before each, and otherwise spell them alike"
 
 
 def contradictions(keys: Array, labels: Array, tolerated_share: float) -> Iterator[str]:

@@ -34,7 +34,7 @@ class Listing:
     is_reserved: Array | None = None
     """Set if a column states the split: the rows of `is_held_out` that the job neither trains nor evaluates on."""
     class_doubts: tuple[str, ...] = ()
-    """Warnings about the classes, which do not apply if ``data.parameters.classes`` lists them."""
+    """Doubts about the classes, which refuse the job unless ``data.parameters.classes`` lists them."""
     files: tuple[str, ...] = ()
     """The pictures that a table names."""
 

@@ -1,7 +1,7 @@
 """List the images in a folder that has a subfolder for each class, for the data set ``images``.
 
 The layout is ``cat/1.png``, or with a given split ``train/cat/1.png`` and ``test/cat/2.png``. Layouts that would give
-wrong classes, or train on test images, get an error or a warning.
+wrong classes, or train on test images, are refused.
 
 A *top* is a folder directly below the root. Its *word* is its name in lower case, or ``train`` for ``seg_train``, and
 may state a side. A *doubled* top holds only a folder of its own name, as an unpacked archive does. ``depth`` is 1 if
@@ -20,7 +20,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from fedjob_client._datasets.media.label_warnings import CONFIRM_CLASSES
+from fedjob_client._datasets.media.label_warnings import CONFIRM_CLASSES, Fault
 from fedjob_client._datasets.media.split_folders import UNLABELLED, doubled_folders, split_families
 from fedjob_client._datasets.reading.keys import value_key
 from fedjob_client._datasets.reading.limits import check_limit
@@ -72,7 +72,7 @@ class ImageFolder:
     notes: list[str]
     warnings: list[str]
     class_doubts: list[str]
-    """Warnings about the classes, which do not apply if ``data.parameters.classes`` lists them."""
+    """Doubts about the classes, which refuse the job unless ``data.parameters.classes`` lists them."""
 
 
 def composed(name: str) -> str:
@@ -126,8 +126,8 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
         files=files,
         is_split=set(held_out_by_top.values()) == {False, True},
         notes=notes,
-        warnings=[*_ignored_split(subfolders), *_annotations(files)],
-        class_doubts=[*_classes_below(root, subfolders)],
+        warnings=[*map(Fault, _ignored_split(subfolders))],
+        class_doubts=[*_classes_below(root, subfolders), *_annotations(files)],
     )
 
 
@@ -179,7 +179,7 @@ def _ignored_split(subfolders: list[set[str]]) -> Iterator[str]:
 
 
 def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
-    """Yield a warning if the classes have the same folders, as sites or folds with the real classes do."""
+    """Yield a doubt if the classes have the same folders, as sites or folds with the real classes do."""
     occurrences = Counter(name for names in subfolders for name in names if side_of(name) is None)
     shared = sorted(name for name, count in occurrences.items() if count > max(1, len(subfolders) / 2))
     if len(shared) > 1:
@@ -189,7 +189,7 @@ def _classes_below(root: Path, subfolders: list[set[str]]) -> Iterator[str]:
 
 
 def _annotations(files: list[ImageFile]) -> Iterator[str]:
-    """Yield a warning if one class seems to annotate the pictures of another, as ``masks/1.png`` does ``images/1.png``.
+    """Yield a doubt if one class seems to annotate the pictures of another, as ``masks/1.png`` does ``images/1.png``.
 
     Equal names of files are no sign, since ``cats/1.png`` and ``dogs/1.png`` have them too. A folder's name alone is
     none either, since ``mask`` and ``no_mask`` may show faces.
@@ -208,7 +208,7 @@ def _annotations(files: list[ImageFile]) -> Iterator[str]:
     is_negated = any(_NEGATION.match(label) for label in words)
     if not is_negated and (is_named_input or (have_pairs and len(plain) == 1)):
         problem = "the folders look like images and their masks or labels, but each is taken for a class"
-        yield f"{problem}; segmentation needs a script of your own; if they are classes, rename them"
+        yield f"{problem}; segmentation needs a script of your own; {CONFIRM_CLASSES}"
 
 
 def _last_word(name: str) -> str:

@@ -21,6 +21,7 @@ import pyarrow as pa
 from fedjob_client._datasets.downloads import copy_folder_of
 from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.media.images import ImagesParameters
+from fedjob_client._datasets.media.label_warnings import Fault
 from fedjob_client._datasets.media.listing import Listing
 from fedjob_client._datasets.media.picture_folders import composed, list_folder
 from fedjob_client._datasets.media.picture_tables import FILE_NAMES, columns_of, locate
@@ -33,7 +34,7 @@ from fedjob_client._datasets.reading.objects import text_of
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client._datasets.reading.reader import interpreted, naming
 from fedjob_client._datasets.reading.table import Table
-from fedjob_client.data._picture_losses import Conversion, described, usual_range
+from fedjob_client.data._picture_losses import TOLERATED_SHARE, Conversion, Loss, described, usual_range
 from fedjob_client.data.dataset import Array
 from fedjob_client.data.picture_files import (
     TooManyPixelsError,
@@ -216,6 +217,9 @@ def checked(listing: Listing, rows: Array, threads: int, *, is_member: bool) -> 
     conversions = [(row, result) for row, result in zip(rows, results, strict=True) if isinstance(result, Conversion)]
     _log_losses(source, pictures, {row: conversion for row, conversion in conversions if conversion.losses})
     notes, warnings = described([conversion for _, conversion in conversions], tells_range=not is_member)
+    dark = sum(Loss.GREY_LEVELS in conversion.losses for _, conversion in conversions)
+    if pictures.window is None and dark > TOLERATED_SHARE * len(rows):  # a window states which values matter
+        warnings = [Fault(line) if line.startswith(Loss.GREY_LEVELS.value) else line for line in warnings]
     return Checked(unreadable=rows[unreadable], notes=notes, warnings=warnings)
 
 

@@ -21,8 +21,9 @@ import pyarrow.compute as pc
 from fedjob_client._datasets.hashing import keys_of
 from fedjob_client._datasets.media.example_parameters import ExampleParameters
 from fedjob_client._datasets.media.json_lines import JsonLines, json_lines, unpacked_start
-from fedjob_client._datasets.media.label_warnings import merged_codes
+from fedjob_client._datasets.media.label_warnings import Fault
 from fedjob_client._datasets.offer import Offer
+from fedjob_client._datasets.reading.codes import two_spellings
 from fedjob_client._datasets.reading.formats import read_grid
 from fedjob_client._datasets.reading.grid import Arrow, Grid, distinct, is_text
 from fedjob_client._datasets.reading.keys import GAPS, name_key, value_key
@@ -207,7 +208,12 @@ class Records:
         if column.kind is not Kind.CATEGORY:
             raise ColumnError(f"{self.name}: column {label!r} is empty; name another label", "its label is empty")
         spellings, spelling_of_row = distinct(grid.columns[self._all_keys.index(label)])
-        table = replace(table, warnings=(*table.warnings, *merged_codes(spellings.to_pylist())))
+        rules = [rule for name, rule in self._settings.recode.items() if name_key(name) == label]
+        pair = two_spellings(spellings)
+        if pair and not any(rule.verbatim or not set(pair).isdisjoint(rule.values) for rule in rules):
+            problem = "labels that are equal as numbers, such as 1.5 and 1.50, would be one class"
+            remedy = "if they differ, set verbatim: true for the column in recode, and otherwise spell them alike"
+            table = replace(table, warnings=(*table.warnings, Fault(f"{problem}; {remedy}")))
         has_label = column.values >= 0
         if len(np.unique(spelling_of_row[has_label])) > len(column.levels):
             note = "labels that are spelt differently, such as Cat and cat, count as one class (data.parameters.recode)"

@@ -18,6 +18,7 @@ from fedjob_client._datasets.hashing import key_of
 from fedjob_client._datasets.media.chat_messages import NoExampleError
 from fedjob_client._datasets.media.examples import LazyExamples
 from fedjob_client._datasets.media.json_lines import Lines, in_utf8, json_lines, start_of
+from fedjob_client._datasets.media.label_warnings import Fault
 from fedjob_client._datasets.media.listing import Listing
 from fedjob_client._datasets.media.records import Records
 from fedjob_client._datasets.media.text_forms import (
@@ -114,7 +115,9 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
     table = with_unused_columns(table, records, used, seeks_split=seeks_split, essential=essential)
     if read.unused_keys:
         problem = naming_keys("the messages have keys that are not used", read.unused_keys, records)
-        table = replace(table, warnings=(*table.warnings, f"{problem}; work them into the content, or remove them"))
+        line = f"{problem}; work them into the content, or remove them"
+        marks_answers = "weight" in read.unused_keys  # in OpenAI's format, 0 means that an answer is not to be learned
+        table = replace(table, warnings=(*table.warnings, Fault(line) if marks_answers else line))
     listing = Listing(
         table=table, label=column, read=read, keys=keys, groups=groups, has_patients=bool(group), is_usable=is_usable
     )
@@ -168,7 +171,7 @@ def _scan(
         try:
             example = next(examples)
         except NoExampleError as error:
-            raise ColumnError(f"{name}: line {line_of(row)} {error}", f"an example {error}") from None
+            raise ColumnError(f"{name}: line {line_of(row)} {error}{error.detail}", f"an example {error}") from None
         parts = parts_of(example)
         size = sum(map(len, parts))
         if size > max_characters:

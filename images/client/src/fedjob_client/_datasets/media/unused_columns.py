@@ -1,7 +1,7 @@
 """Report the columns that a job does not read in a file of texts, or in a table of images.
 
-Most get a note. A column gets a warning if leaving it out probably spoils the result: one that marks test rows, or one
-that belongs to the examples, such as a system prompt. At a site with a policy, only the log has the names.
+Most get a note. The job is refused if leaving one out probably spoils the result: one that marks test rows, or
+one that belongs to the examples, such as a system prompt. At a site with a policy, only the log has the names.
 """
 
 import logging
@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
+from fedjob_client._datasets.media.label_warnings import Fault
 from fedjob_client._datasets.media.records import Records
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
@@ -31,7 +32,7 @@ def with_unused_columns(
         records: The file.
         used: Keys of the columns that have a role.
         seeks_split: Look for a column that states a split.
-        essential: Keys without which an example means something else. They get a warning instead of a note.
+        essential: Keys without which an example means something else. They are faults instead of notes.
     """
     unused = sorted(set(records.keys) - {*used, ""})
     notes = list(table.notes)
@@ -40,17 +41,18 @@ def with_unused_columns(
     if split_column is not None:
         unused.remove(split_column)
     elif seeks_split:
-        warnings += _coded_splits(records, unused)
+        warnings += map(Fault, _coded_splits(records, unused))
     if split_column is not None and not records.may_tell_names:
         problem = naming_keys(
             "a column seems to mark test rows, but any row may be trained on", [split_column], records
         )
-        warnings.append(f"{problem}; name it as split in the site's policy, or list it in ignore")
+        warnings.append(Fault(f"{problem}; name it as split in the site's policy, or list it in ignore"))
         split_column = None  # the table would carry its name out of the site
     unused_essential = [key for key in unused if key in essential and _has_values(records, key)]
     if unused_essential:
         problem = naming_keys("columns that seem to belong to the examples are not used", unused_essential, records)
-        warnings.append(f"{problem}; work them into the prompts or chats, or list them in data.parameters.ignore")
+        remedy = "work them into the prompts or chats, or list them in data.parameters.ignore"
+        warnings.append(Fault(f"{problem}; {remedy}"))
     if others := [key for key in unused if key not in unused_essential]:
         notes.append(naming_keys("columns that are not used", others, records) + " (data.parameters.ignore)")
     return replace(table, notes=tuple(notes), warnings=tuple(warnings), split_column=split_column)

@@ -143,16 +143,15 @@ class DenseGroup:
 
         longest = plans[0]
         validate = lanes[0].validate  # a lane that validates is alone in its stack
-        pause_every = longest.epoch_steps if validate else None
+        pauses = longest.epoch_ends if validate else []
         steps_taken = 0
         chunk_sums = []
         validations = []
-        for chunk in chunks(plans, width, self._model.dtype, pause_every):
+        for chunk in chunks(plans, width, self._model.dtype, pauses):
             losses, correct = descent.run(chunk, self._config.check_cancelled)
             chunk_sums.append(np.stack([losses, correct, chunk.counts]))
             steps_taken += len(chunk.active)  # it has an entry for each step
-            ends_epoch = steps_taken % longest.epoch_steps == 0 or steps_taken == longest.steps
-            if validate and ends_epoch:
+            if validate and steps_taken == pauses[len(validations)]:
                 validations.append(validate(_params_of_lane(descent.params, position=0)))
 
         stacked_params = descent.params
@@ -160,14 +159,14 @@ class DenseGroup:
         results = []
         for position, plan in enumerate(plans):
             lane_sums = sums[:, : plan.steps, position].copy()
-            epochs = self._epoch_metrics(lane_sums, plan.epoch_steps)
+            epochs = self._epoch_metrics(lane_sums, plan.epoch_ends)
             params = _params_of_lane(stacked_params, position)
             results.append(_Trained(params=params, epochs=epochs, validations=validations))
         return results
 
-    def _epoch_metrics(self, sums: Array, epoch_steps: int) -> list[Metrics]:
+    def _epoch_metrics(self, sums: Array, epoch_ends: Sequence[int]) -> list[Metrics]:
         """Return the metrics of each epoch. ``sums`` is ``(3, steps)``: losses, correct answers and rows."""
-        epoch_starts = range(0, sums.shape[1], epoch_steps)
+        epoch_starts = [0, *epoch_ends[:-1]]
         losses, correct, rows = np.add.reduceat(sums, epoch_starts, axis=1)
         mean_losses = (losses / rows).tolist()
         if not self._model.is_classifier:

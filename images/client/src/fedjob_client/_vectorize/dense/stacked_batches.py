@@ -5,6 +5,7 @@ Each client gets the same rows, in order, as it would get alone. A `BatchPlan` d
 examples in batches of 4 give two steps, with the weights ``[1, 1, 1, 1]`` and ``[1, 0, 0, 0]``.
 """
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import repeat
@@ -12,8 +13,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_client._models.model import epochs_of, steps_of
-from fedjob_client.data.dataset import Split, random_generator
+from fedjob_client._models.model import epochs_of, orders, steps_of
+from fedjob_client.data.dataset import Split
 from fedjob_client.trainer import Array, TrainConfig
 
 CHUNK_VALUES: Final = 1 << 20
@@ -46,6 +47,12 @@ class BatchPlan:
         return steps_of(self.config, len(self.examples))
 
     @property
+    def epoch_ends(self) -> list[int]:
+        """The number of steps after each epoch. The first and the last may be parts of a pass."""
+        first = self.epoch_steps - self.config.steps_before(self.epoch_steps)
+        return [*range(first, self.steps, self.epoch_steps), self.steps]
+
+    @property
     def epoch_steps(self) -> int:
         """Steps of a whole epoch."""
         batch_size = self.config.batch_size
@@ -66,16 +73,14 @@ class Chunk:
     """For each step, the number of clients that take it. These have the first lanes."""
 
 
-def chunks(
-    plans: Sequence[BatchPlan], lanes: int, dtype: np.dtype[Any], most_steps: int | None = None
-) -> Iterator[Chunk]:
+def chunks(plans: Sequence[BatchPlan], lanes: int, dtype: np.dtype[Any], pauses: Sequence[int] = ()) -> Iterator[Chunk]:
     """Yield all steps of some clients, a chunk at a time.
 
     Args:
         plans: Plans with equal `BatchPlan.rows`, in descending order of their steps.
         lanes: The number of lanes. Those beyond the plans stay empty.
         dtype: The type of inputs and weights.
-        most_steps: A chunk ends at each multiple of this, so that the caller can pause there.
+        pauses: A chunk ends after each of these numbers of steps, the last of which is the total.
     """
     first = plans[0]
     plan_steps = np.array([plan.steps for plan in plans])
@@ -88,9 +93,8 @@ def chunks(
     begin = 0
     while begin < total_steps:
         steps = min(steps_per_chunk, total_steps - begin)
-        if most_steps:
-            steps_until_pause = most_steps - begin % most_steps
-            steps = min(steps, steps_until_pause)
+        if pauses:
+            steps = min(steps, pauses[bisect_right(pauses, begin)] - begin)
         x = np.zeros((steps, lanes, rows, features), dtype)
         y = np.zeros((steps, lanes, rows), first.examples.y.dtype)
         weights = np.zeros((steps, lanes, rows), dtype)
@@ -143,6 +147,5 @@ def _epochs(plan: BatchPlan) -> Iterator[Array]:
         only_batch = np.concatenate([np.arange(examples), padding])
         yield from repeat(only_batch[None], epochs)
         return
-    generator = random_generator(plan.config.seed)
-    for _ in range(epochs):
-        yield np.concatenate([generator.permutation(examples), padding]).reshape(steps, plan.rows)
+    for order in orders(plan.config, examples):
+        yield np.concatenate([order, padding]).reshape(-1, plan.rows)

@@ -7,6 +7,7 @@ under which the recorded step for a batch is cached: shapes, types, and all that
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import chain
 from typing import Any, Final
 
 import torch
@@ -35,7 +36,8 @@ def is_indexed(loader: Any) -> bool:
 def indexed_epoch(loader: Any) -> Iterator[Any]:
     """Yield the batches of an indexed loader as copies, and draw the random numbers that iterating it would."""
     _WORKERS_SEED.random_(generator=loader.generator)
-    order = _order(loader.sampler)
+    rest = loader.batch_sampler  # a list for the rest of a pass
+    order = torch.tensor([*chain(*rest)], device="cpu") if isinstance(rest, list) else _order(loader.sampler)
     size = loader.batch_size
     tensors = loader.dataset.tensors
     if loader.drop_last:

@@ -22,6 +22,7 @@ from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.randomness import seed_training
 from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._counting import with_checked_counts
+from fedjob_client.torch._passes import Passes
 from fedjob_client.torch._trainer import _NOTHING_TO_SHUFFLE
 from fedjob_client.trainer import TrainConfig
 
@@ -85,31 +86,28 @@ class ClientSteps:
         seed_training(config.seed)
         _to_training(trainer.model)
         versions = [item._version for item in state]  # noqa: SLF001 - has no public name
-        loader = trainer.make_loader("train", config.batch_size, torch.Generator().manual_seed(config.seed))
-        size = trainer._fedjob_epoch_size(loader) if config.local_steps else None  # noqa: SLF001 - as in fit
-        self._is_indexed = is_indexed(loader)
+        passes = Passes(trainer, config)
         has_own_count = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001
-        self._has_plain_rows = self._is_indexed and not has_own_count
-        self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(loader))
-        loader = with_checked_counts(loader, trainer, config.batch_size)
-        most_epochs = config.local_steps or config.epochs  # each epoch has at least one step
-        for epoch in range(most_epochs):
+        self._library.sampling.begin_training(trainer.context.index, config.round, self._certain_batches(passes.loader))
+
+        for epoch, loader in enumerate(passes):
             previous_rows = self._trained_rows
-            batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(loader, trainer.model)
+            self._is_indexed = is_indexed(loader)
+            self._has_plain_rows = self._is_indexed and not has_own_count
+            checked = with_checked_counts(loader, trainer, config.batch_size)
+            batches = indexed_epoch(loader) if self._is_indexed else watched_epoch(checked, trainer.model)
             yield from self._epoch(batches, epoch)
             if previous_rows and not self._trained_rows:
                 raise DataError(
                     f"training: epoch {epoch + 1} has no examples; make_loader has to return batches that repeat"
                 )
             self.epochs += 1
-            if config.local_steps and size is None:
-                size = self._trained_rows + self._skipped_rows + trainer._fedjob_count_rest(batches, config)  # noqa: SLF001
-            if config.local_steps and (self.steps == config.local_steps or not self._trained_rows):
+            if self.steps == config.local_steps:
                 break
         # Any write raises a tensor's version, even one that a recording has undone. So the values decide.
         if versions != [item._version for item in state]:  # noqa: SLF001 - has no public name
             self._layout.check_loaded(trainer.model)
-        epoch_rows = size or self._trained_rows + self._skipped_rows
+        epoch_rows = passes.examples or self._trained_rows + self._skipped_rows
         self.examples = epoch_rows if self._trained_rows else 0
 
     def _certain_batches(self, loader: Any) -> int:

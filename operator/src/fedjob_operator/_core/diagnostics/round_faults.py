@@ -1,0 +1,93 @@
+"""Find a committed round that was not trained as the manifest says, which fails the job."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from fedjob_operator._api.resolve import learning_rate, takes_mean
+from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._api.workload import built_in_model_name
+from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED, has_server_app
+from fedjob_operator._core.state.clients import client_titles
+from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.training_defaults import training_defaults
+from fedjob_protocol.aggregator_api import Notice, RoundRecord
+
+SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
+    "partition": ("data.partition", "context.load_data()"),
+    "max_train_samples": ("data.maxTrainSamples", "context.load_data()"),
+    "proximal_mu": ("FedProx's mu", "config.proximal_mu"),
+    "epochs": ("training.epochs", "config.epochs"),
+    "local_steps": ("training.localSteps", "config.local_steps"),
+    "batch_size": ("training.batchSize", "config.batch_size"),
+    "learning_rate": ("training.learningRate", "config.learning_rate"),
+    "optimizer": ("training.optimizer", "config.optimizer"),
+    "mixed_precision": ("training.mixedPrecision", "config.mixed_precision"),
+    "gradient_accumulation": ("training.gradientAccumulation", "config.gradient_accumulation"),
+    "max_grad_norm": ("training.maxGradNorm", "config.max_grad_norm"),
+}
+"""For each name in `TrainingReport.unread`: the setting in a manifest, and how a trainer gets it."""
+SCHEDULE: Final = {"learning_rate": ("training.learningRateSchedule", "config.learning_rate in every round")}
+
+
+def round_fault(job: FederatedJob, record: RoundRecord) -> tuple[Reason, str] | None:
+    """Return the reason and the message of the first fault."""
+    checks = {
+        Reason.SETTING_IGNORED: _ignored_settings,
+        Reason.MODEL_UNCHANGED: _idle_trainers,
+        Reason.NEGATIVE_VARIANCE: _negative_variance,
+    }
+    return next(((reason, message) for reason, check in checks.items() if (message := check(job, record))), None)
+
+
+def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
+    spec = job.spec
+    # A trainer may keep what it has read in round 1. Only a schedule has to be read again.
+    if record.round == 1:
+        defaults = training_defaults(built_in_model_name(spec), spec.model.parameters, spec.training.optimizer)
+        expected = dict(SETTINGS)
+        if spec.training.learning_rate == defaults["learning_rate"]:  # nobody has asked for it
+            del expected["learning_rate"]
+    elif record.round and learning_rate(spec, record.round) != learning_rate(spec, 1):
+        expected = SCHEDULE
+    else:
+        return None
+
+    ignoring = [update for update in record.contributors if expected.keys() & (update.unread or ())]
+    if not ignoring or has_server_app(job):
+        return None
+    ignored = [expected[name] for name in expected if any(name in (update.unread or ()) for update in ignoring)]
+    settings = ", ".join(setting for setting, _ in ignored)
+    sources = ", ".join(dict.fromkeys(source for _, source in ignored))
+    return (
+        f"the trainer of {client_titles(job, [update.client for update in ignoring])} did not read {settings} in round "
+        f"{record.round}, so that had no effect; use {sources} in the trainer, or remove it from the manifest"
+    )
+
+
+def _idle_trainers(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Find the trainers that show no sign of a training. One that has converged still has metrics."""
+    spec = job.spec
+    has_other_use = spec.model.exclude or spec.strategy.name not in STRATEGIES or has_server_app(job)
+    # Round 1 may only evaluate or warm up, and a robust strategy expects some clients to be faulty.
+    if record.round < 2 or has_other_use or not takes_mean(spec.strategy):
+        return None
+    idle = [update.client for update in record.contributors if Notice.IDLE in (update.notices or ())]
+    if not idle:
+        return None
+    return (
+        f"the trainer of {client_titles(job, idle)} did not change the model in round {record.round}; let its loop run "
+        "in every round, with an optimizer that has the shared parameters; if it has converged, report its loss"
+    )
+
+
+def _negative_variance(job: FederatedJob, record: RoundRecord) -> str | None:
+    if not record.negative_variances:
+        return None
+    names = shortened([repr(name) for name in record.negative_variances], MAX_NAMED)
+    return (
+        f"{job.spec.strategy.name} has taken the tensor {names} below zero, which breaks a variance such as "
+        "BatchNorm's; name the running means and variances in the trainer's statistic_tensors ([] if there are "
+        "none), or use FedAvg"
+    )
