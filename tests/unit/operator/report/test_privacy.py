@@ -76,7 +76,7 @@ def test_the_api_the_card_and_the_page_have_it(private):
     assert (found.epsilon, found.max_epsilon, found.delta, found.unit) == (3.6003, 4, 1e-5, "Record")
     assert [row["epsilon"] for row in run.rounds()] == pytest.approx([1.2001, 2.4002, 3.6003])
     card = run.model().card["privacy"]
-    assert (card["epsilon"], card["minParties"], card["seal"]) == (pytest.approx(3.6003), 3, digest_of(3))
+    assert (card["epsilon"], card["minParties"], card["seal"]) == (pytest.approx(3.6003), 3, digest_of(1))
     page = JobPage(RunFolder(private)).data("", 0)
     assert (page["privacy"].startswith(LINE), page["rounds"][2]["epsilon"]) == (True, "2.401")
 

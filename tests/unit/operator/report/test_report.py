@@ -22,10 +22,11 @@ def stored(tmp_path, **status):
 def test_a_job_without_tables_has_metrics_methods_and_digest(tmp_path):
     status = stored(tmp_path)
     report = json.loads(invoke("report", "run", "-o", "json", cwd=tmp_path).stdout)
-    assert report["metrics"]["overall"] == {item["name"]: item["value"] for item in status["metrics"]}
+    (best,) = [row for row in status["recentRounds"] if row["number"] == status["best"]["round"]]
+    assert report["metrics"]["overall"] == {item["name"]: item["value"] for item in best["metrics"]}
     assert (report["table1"], report["coefficients"], "for 3 rounds" in report["methods"]) == ([], [], True)
     assert invoke("report", "run", cwd=tmp_path).stdout == "wrote run-report.html\n"
-    assert status["model"]["digest"] in (tmp_path / "run-report.html").read_text("utf-8")
+    assert best["digest"] in (tmp_path / "run-report.html").read_text("utf-8")
 
 
 @pytest.mark.parametrize("kind", ["html", "json", "csv"])

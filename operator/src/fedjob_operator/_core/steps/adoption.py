@@ -77,7 +77,7 @@ def adopted(context: Context, record: RoundRecord) -> FederatedJobStatus:
             examples = record.evaluation_examples if spec.model.exclude or is_partial(problem) else None
             value = metrics[spec.objective.metric]
             model = BestModel(round=record.round, value=value, digest=record.digest, examples=examples)
-            beats = partial(improves, spec, metrics, examples=examples)
+            beats = partial(improves, spec, metrics, examples=record.evaluation_examples)
             if beats(status.best):
                 update["best"] = model.model_copy(update={"metrics": row.metrics})
             # Early stopping counts its patience from the last gain above minDelta, which may precede the best model.

@@ -72,4 +72,5 @@ def _may_share_gpu(context: Context) -> bool:
 def _may_be_dropped(context: Context) -> bool:
     """Return whether the evaluation may end the job, or send it back to the best model."""
     is_first = not context.status.metrics  # it may show that the evaluator's classes differ from the clients'
-    return context.spec.objective is not None or is_first
+    is_rising = context.status.divergence is not None and context.status.divergence.rounds > 0
+    return context.spec.objective is not None or is_first or is_rising

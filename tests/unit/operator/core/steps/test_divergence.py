@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, Metric, Recovery
+from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, Metric, RecentRound, Recovery
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.steps.divergence import watched
@@ -216,11 +216,8 @@ ABSENT = "client 2 did not answer in time"
 @pytest.mark.parametrize(("before", "now", "best"), [(None, None, 6), (None, ABSENT, 2), (ABSENT, ABSENT, 6)])
 def test_a_round_is_not_the_best_just_because_a_client_is_missing(before, now, best):
     job = minimising().having(stop={"target": 0.2})
-    *rows, last = job.build().status.recent_rounds
-    last = last.model_copy(update={"metrics": (Metric(name="loss", value=0.6),), "evaluation_problem": before})
-    status = decided_after(
-        job.with_status(recent_rounds=(*rows, last)), metrics={"loss": 0.1}, evaluation_problem=now
-    ).status
+    last = RecentRound(number=5, digest=chain_digest(5), metrics=job.status.metrics, evaluation_problem=before)
+    status = decided_after(job.with_status(recent_rounds=(last,)), metrics={"loss": 0.1}, evaluation_problem=now).status
     assert (status.best.round, status.reason == Reason.TARGET_REACHED) == (best, best == 6)
 
 
