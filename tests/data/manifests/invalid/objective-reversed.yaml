@@ -1,4 +1,4 @@
-# expect: spec.objective.mode:
+# expect: spec.objective.mode: Max
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: objective-reversed}

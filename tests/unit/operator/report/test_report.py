@@ -55,11 +55,12 @@ def test_an_earlier_round_is_not_taken_for_the_final_one(tmp_path):
     assert (done.exit_code, "lacks its final model" in done.stderr) == (1, True)
 
 
-def test_an_ending_that_promises_another_format_draws_a_warning(tmp_path):
+def test_the_ending_of_a_file_chooses_the_format(tmp_path):
     stored(tmp_path)
-    for name, remedy in {"a.json": "add -o json", "a.docx": "pandoc"}.items():
-        assert remedy in invoke("report", "run", "--file", name, cwd=tmp_path).stderr
-        assert (tmp_path / name).read_text("utf-8").startswith("<")
+    invoke("report", "run", "--file", "a.json", cwd=tmp_path)
+    assert "methods" in json.loads((tmp_path / "a.json").read_text("utf-8"))
+    assert "pandoc" in invoke("report", "run", "--file", "a.docx", cwd=tmp_path).stderr
+    assert not (tmp_path / "a.docx").exists()
 
 
 def test_a_later_run_is_pointed_out(tmp_path):
