@@ -69,6 +69,8 @@ def case(seed):
     right = choose.choice(SHAPES).format(*map(choose.choice, choose.sample(VARIABLES, 4)))
     formula = f"{choose.choice(OUTCOMES[model])} ~ {right}{choose.choice(['', '', ' + offset(log(years))'])}"
     errors = choose.choice(["model", "model", "robust", "cluster"])
+    if (model, errors) == ("poisson", "model"):
+        errors = "robust"
     return table, {"formula": formula, "model": model, "subset": choose.choice(SUBSETS), "errors": errors}
 
 
@@ -88,7 +90,7 @@ def test_a_random_formula_gives_the_figures_of_r(seed, references):
     (table, settings), r = case(seed), references[seed]
     errors = settings.pop("errors")
     settings["formula"] += " + cluster(family)" * (errors == "cluster")
-    result = studied(table, robust=errors == "robust", **settings)
+    result = studied(table, robust=errors == "robust" and settings["model"] != "poisson", **settings)
     assert (result.flow.analysed, result.regression.deviance) == pytest.approx((r["rows"], r["deviance"])), settings
     figures = zip(effects(result).items(), r["estimates"], r["errors"], r["information"], strict=True)
     for (name, ours), estimate, error, width in figures:

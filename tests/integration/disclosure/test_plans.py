@@ -56,7 +56,6 @@ TASKS = {
     "periods": {"Proportionality", "StratifiedLogRank"},
     "negative binomial": {"PooledRate", "NegativeBinomialFit"},
     "validation": {"Summation", "_Recalibration"},
-    "Poisson": {"DispersionCheck"},
     "pooled strata": {"_WarmStart"},
     "linear mixed": {"Scatter", "RestrictedFit", "SiteEstimates"},
     "logistic mixed": {"MarginalFit"},

@@ -33,7 +33,7 @@ def test_three_commands_give_a_model_and_say_how_it_was_made(tmp_path):
     low, high = report["metrics"]["aucInterval"]
     assert 0.6 < low < report["metrics"]["overall"]["auc"] < high < 0.9
     assert sum(group["rows"] for group in report["calibration"]) == report["rows"][1]["overall"]["count"] == 450
-    assert (report["warnings"], "not checked" in report["methods"]) == ([], False)
+    assert (report["warnings"], report["coefficients"]) == ([], [])
     page = html.unescape((folder / "prediction-report.html").read_text("utf-8"))
     for words in (
         "450 rows were held out",
@@ -48,13 +48,13 @@ def test_three_commands_give_a_model_and_say_how_it_was_made(tmp_path):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_hazard_ratios_are_those_of_the_pooled_rows(tmp_path):
-    folder = follow(COX, tmp_path)
+    folder = follow(COX.replace("heldOut=0", "heldOut=0 --set spec.data.parameters.missing=Drop"), tmp_path)
     found = pd.DataFrame(fedjob.open(folder / "runs/hazard").report().to_dict()["coefficients"])
     patients = runpy.run_path(ROOT / "examples/60-study/make_data.py")["patients"]
     sites = [("north", 900, 66), ("south", 700, 69), ("east", 500, 62), ("west", 150, 64)]
-    rows = pd.DataFrame([row for site in sites for row in patients(*site)])
+    rows = pd.DataFrame([row for site in sites for row in patients(*site)]).dropna()
     x = pd.get_dummies(rows.drop(columns="Patient"), prefix_sep="=", drop_first=True, dtype=float)
-    x = x.fillna(x.mean()).rename(columns=lambda name: name.removesuffix("=yes"))
+    x = x.rename(columns=lambda name: name.removesuffix("=yes"))
     strata = pd.factorize(rows["Patient"].str[0])[0]
     pooled = sm.PHReg(rows["Days"], x[found["term"]], x["Readmitted"], strata=strata, ties="efron").fit()
     assert found[["low", "high"]].to_numpy() == pytest.approx(pooled.conf_int(), rel=1e-6)

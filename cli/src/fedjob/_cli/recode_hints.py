@@ -1,7 +1,7 @@
-"""Add an example of ``--recode`` to the warnings of ``fedjob init --table``.
+"""Add an example of ``--recode`` to the findings of ``fedjob init --table``.
 
-The warnings come from the survey. They name the field ``recode`` of a manifest, which the user does not have yet. The
-kind of a warning is recognised by its wording.
+The findings come from the survey. They name the field ``recode`` of a manifest, which the user does not have yet. The
+kind of a finding is recognised by its wording.
 """
 
 import re
@@ -29,7 +29,8 @@ def with_recode_hints(lines: Sequence[str], sites: Collection[str]) -> Iterator[
 
 def _hint(line: str, known_sites: Collection[str]) -> str:
     kind, _, text = line.partition(": ")
-    if kind != "warning" or RECODE not in text or not (subject := _SUBJECT.match(text)):
+    is_about_values = kind == "warning" or (kind == "error" and "under valid" in text)
+    if not is_about_values or RECODE not in text or not (subject := _SUBJECT.match(text)):
         return ""
     # A warning has neither the suspicious value nor the right unit, so the rules have placeholders. If it names no
     # sites, the default prefix asks for one, or is empty if the rule suits all.

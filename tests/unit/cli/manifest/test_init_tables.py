@@ -162,11 +162,11 @@ def test_a_warning_ends_with_its_options(warning, options):
 
 
 @pytest.mark.slow
-def test_the_option_of_a_warning_can_be_pasted(tmp_path):
+def test_the_option_of_a_finding_can_be_pasted(tmp_path):
     rows = "".join(f"{at % 2},{999 if at < 6 else 20 + at % 11}\n" for at in range(60))
     (tmp_path / "a.csv").write_text(f"ill,bmi\n{rows}")
     command = ("init", "--table", "a.csv", "--formula", "ill ~ bmi")
-    (option,) = re.findall(r"add (--recode .*)", invoke(*command, cwd=tmp_path).stdout)
+    (option,) = re.findall(r"add (--recode .*)", invoke(*command, cwd=tmp_path).output)
     again = invoke(*command, *shlex.split(option), "--force", cwd=tmp_path)
     assert (again.exit_code, "warning" in again.stdout) == (0, False)
     assert "missing: [999]" in (tmp_path / "job.yaml").read_text("utf-8")

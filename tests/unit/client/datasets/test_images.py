@@ -186,12 +186,12 @@ def test_a_table_of_files_joins_a_site_with_folders(tmp_path, line):
     assert [line.partition(",")[0] for line in survey.warnings] == ["south: 1 file cannot be read as an image"]
 
 
-def test_a_column_of_patients_keeps_them_together_or_is_warned_of(tmp_path):
+def test_a_column_of_patients_keeps_them_together_or_is_refused(tmp_path):
     def line(file):
         return f"{file.name.partition('_')[0]},{file.parent.name}/{file.name},{file.parent.name}"
 
     table = table_of(folders(tmp_path), tmp_path / "north.csv", line, "patient_id,scan,label")
-    assert "name it in data.parameters.group" in surveyed("images", [table])[0].warnings[0]
+    assert "name it in data.parameters.group" in surveyed("images", [table])[0].errors[0]
     survey, (data,) = surveyed("images", [table], group="patient_id")
     assert (survey.warnings, len(data.test)) == ((), 9)
     assert patients(data.train).isdisjoint(patients(data.test))

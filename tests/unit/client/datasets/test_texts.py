@@ -52,10 +52,10 @@ def pairs(split):
 
 @pytest.mark.parametrize("suffix", SUFFIXES)
 def test_every_format_gives_the_same_examples_in_any_order(tmp_path, suffix):
-    data = alone("texts", written(tmp_path / f"a{suffix}", NOTES[::-1]), **LABELLED)
+    data = alone("texts", written(tmp_path / f"a{suffix}", NOTES[::-1]), group="mrn", **LABELLED)
     assert pairs(data.train) | pairs(data.test) == {(row["note"], row["urgent"]) for row in NOTES}
     assert (len(data.test), data.num_classes) == (8, 2)
-    assert pairs(data.test) == pairs(alone("texts", jsonl(tmp_path / "b.jsonl", NOTES), **LABELLED).test)
+    assert pairs(data.test) == pairs(alone("texts", jsonl(tmp_path / "b.jsonl", NOTES), group="mrn", **LABELLED).test)
     assert list(pickle.loads(pickle.dumps(data.test.x))) == list(data.test.x)
 
 
@@ -84,7 +84,7 @@ def test_a_txt_file_has_a_text_in_each_line(tmp_path):
 
 def test_patients_stay_together(tmp_path):
     path, patient = jsonl(tmp_path / "a.jsonl", NOTES), {row["note"]: row["mrn"] for row in NOTES}
-    assert "'mrn' repeats" in surveyed("texts", [path], **LABELLED)[0].warnings[0]
+    assert "'mrn' repeats" in surveyed("texts", [path], **LABELLED)[0].errors[0]
     data = alone("texts", path, group="mrn", ignore=["mrn"], **LABELLED)
     assert len(data.test) == 8
     assert {*map(patient.get, data.train.x)}.isdisjoint(map(patient.get, data.test.x))

@@ -81,8 +81,8 @@ def test_a_withheld_column_still_counts_and_stays_unnamed(tmp_path, entry, havin
     expected = ACCEPTED if having == 5 else f"{SMALL}fewer than 5 patients have some value of diet"
     assert member.answer("pulse ~ diet + age").startswith(expected)
     summary = member.join(study("pulse ~ age")).trainer.summary(Question())
-    assert summary.repeated
-    assert ("patient_id" in summary.model_dump_json()) == (not entry)
+    assert (summary.repeated, summary.patient_rows) == (None, 1)
+    assert "patient_id" not in summary.model_dump_json()
 
 
 def test_ordinary_jobs_are_accepted_one_after_another(tmp_path):

@@ -180,7 +180,7 @@ def test_the_curves_have_all_rows_and_no_small_step(counts):
 
 @pytest.mark.parametrize(("second", "words"), [([0, 30], "differ by X"), ([10, 20], "share one intercept")])
 def test_the_methods_claim_one_intercept_unless_a_column_is_the_site(second, words):
-    survey, preparation = pool([site("a", category([30]), [15, 15]), site("b", category(second), [15, 15])], "logistic")
+    survey, preparation = pool([site("a", category([30]), [15, 15]), site("b", category(second), [15, 15])], "softmax")
     assert words in _intercepts(SimpleNamespace(survey=survey), preparation)
 
 

@@ -15,8 +15,10 @@ def report(folder, auc=0.7, rows=120, **parameters):
     sites = cohorts()
     for columns in sites.values():
         patients = np.arange(len(columns["age"])) // 2
-        columns["patient_id"] = patients
-        columns["part"] = np.where(patients % 4, "train", "test")
+        if parameters:
+            columns["patient_id"] = patients
+        if "split" in parameters:
+            columns["part"] = np.where(patients % 4, "train", "test")
     job, records, model = stored(folder, sites=sites, rows=rows, best=None, **parameters)
     risks = np.linspace(0.1, 0.9, rows)
     totals = class_sums(np.c_[1 - risks, risks], np.arange(rows) % 2, 5)

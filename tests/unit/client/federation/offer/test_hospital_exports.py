@@ -41,7 +41,7 @@ def test_the_patient_is_recognised_by_the_cells(tmp_path, ids):
     order = np.random.default_rng(0).permutation(360)
     site = table(tmp_path, {name: cells[order] for name, cells in columns.items()})
     assert site.train.table.likely_group == "chart"
-    assert "'chart' repeats" in "".join(surveyed(site).warnings)
+    assert "'chart' repeats" in "".join(surveyed(site).errors)
 
 
 def test_a_column_that_the_policy_offers_is_not_taken_for_the_patient():
