@@ -28,8 +28,15 @@ def test_a_run_from_another_machine_is_read_and_predicts(release, tmp_path, name
     assert [record["digest"] for record in ask(stored, "rounds", name)] == expected["digests"]
     assert ask(stored, "verify", name)["digest"] == expected["digests"][-1]
     assert ask(stored, "describe", name)["state"] == expected["state"]
-    assert sha256_of(stored / ask(stored, "model", "pull", name)["path"]) == expected["digests"][-1]
-    np.testing.assert_allclose(ask(stored, "predict", name, *expected["predict"])["outputs"], expected["outputs"], 1e-5)
+    last = ("--checkpoint", "final")
+    assert sha256_of(stored / ask(stored, "model", "pull", name, *last)["path"]) == expected["digests"][-1]
+    predicted = ask(stored, "predict", name, *last, *expected["predict"])
+    np.testing.assert_allclose(predicted["outputs"], expected["outputs"], 1e-5)
+    status = Folder(stored / name).status()
+    assert (
+        sha256_of(stored / ask(stored, "model", "pull", name, "--force")["path"])
+        == (status.best or status.model).digest
+    )
 
 
 def test_no_field_of_a_job_is_lost(release):

@@ -43,10 +43,10 @@ def test_the_model_has_only_the_shared_layers(undisturbed):
     assert sorted(arrays) == ["b1", "w1"]
 
 
-def test_a_prediction_with_the_shared_part_alone_names_the_missing_layers(undisturbed):
+def test_a_prediction_with_the_shared_part_alone_is_refused(undisturbed):
     done = invoke("predict", undisturbed[1], cwd=undisturbed[1])
-    assert done.exit_code == 0, done.stderr
-    assert done.stderr.startswith("note: spec.model.exclude: ?2 were kept on the clients and are untrained here")
+    assert done.exit_code == 2
+    assert "spec.model.exclude: ?2 stayed at the clients, so the job's model cannot predict" in done.stderr
 
 
 @pytest.mark.slow
