@@ -18,6 +18,5 @@ spec:
     replicas: 2
     trainer: train.py
     args: [--steps, "100"]               # the inner steps of a round
-  clientState: {persistent: true}        # on a cluster, AdamW's state outlasts a pod
   evaluation: {modes: [Clients]}
   objective: {metric: loss, mode: Min}

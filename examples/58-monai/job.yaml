@@ -15,6 +15,5 @@ spec:
     trainer: train.py
     args: [--scans, "12", --size, "32"]
     # image: registry.example.org/me/unet:1          # on a cluster: built with the Dockerfile in this folder
-  clientState: {persistent: true}        # on a cluster, the optimizer outlasts a pod
   evaluation: {modes: [Clients]}
   objective: {metric: dice, mode: Max}

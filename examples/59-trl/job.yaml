@@ -16,6 +16,5 @@ spec:
     trainer: train.py
     args: [--epochs, "3"]                # the script's schedule has to cover all rounds
     # image: registry.example.org/me/help-desk:1     # on a cluster: built with the Dockerfile in this folder
-  clientState: {persistent: true}        # on a cluster, the optimizer outlasts a pod
   evaluation: {modes: [Clients]}
   objective: {metric: loss, mode: Min}

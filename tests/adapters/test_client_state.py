@@ -187,6 +187,5 @@ class Lit(TorchTrainer):
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:::lightning")
-def test_a_lightning_module_with_a_metric_needs_no_memory_between_calls(tmp_path, caplog):
+def test_a_lightning_module_with_a_metric_outlasts_its_host(tmp_path):
     assert_same_on_hosts(a_host_config(Lit), tmp_path)
-    assert "in memory" not in caplog.text

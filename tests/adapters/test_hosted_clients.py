@@ -17,6 +17,7 @@ from torch.utils.data import DataLoader, TensorDataset
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
+from fedjob_client.errors import TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.sklearn import SklearnTrainer
 from fedjob_client.torch import TorchTrainer
@@ -165,20 +166,18 @@ def _train(message, context):
 
 
 @pytest.mark.parametrize("trainer", [Net, Adapter, Perceptron])
-def test_a_trainer_without_state_writes_nothing(tmp_path, trainer, caplog):
+def test_a_trainer_without_state_writes_nothing(tmp_path, trainer):
     assert_same_on_hosts(a_host_config(trainer), tmp_path)
     assert state_files(tmp_path) == []
-    assert "in memory" not in caplog.text
 
 
 @pytest.mark.parametrize(
     "trainer", [KeptOptimizer, LateOptimizer, KeptLoader, CountingLayer, Freezing, Plain, Accumulating]
 )
 @pytest.mark.filterwarnings("ignore:Seems like `optimizer.step")
-def test_state_belongs_to_the_client_and_outlasts_its_host(tmp_path, trainer, caplog):
+def test_state_belongs_to_the_client_and_outlasts_its_host(tmp_path, trainer):
     assert_same_on_hosts(a_host_config(trainer), tmp_path)
     assert max(file.stat().st_size for file in state_files(tmp_path)) < 50_000, "no copy of the shared data"
-    assert "in memory" not in caplog.text
 
 
 @pytest.mark.parametrize("trainer", [Net, KeptOptimizer, LateOptimizer])
@@ -196,9 +195,9 @@ def test_personal_layers_and_a_kept_optimizer_go_together(tmp_path):
     assert_same_on_hosts(a_host_config(LateOptimizer, model={"name": "net", "exclude": ["4.*"]}), tmp_path)
 
 
-def test_a_module_that_gains_hooks_stays_in_memory(tmp_path, caplog):
-    assert_same_on_hosts(a_host_config(Hooking), tmp_path, restarts=False)
-    assert "the attribute model has other layers, hooks or types" in caplog.text
+def test_a_module_that_gains_hooks_is_refused(tmp_path):
+    with pytest.raises(TrainerError, match=r"model has other layers, hooks or types.*make_model"):
+        assert_same_on_hosts(a_host_config(Hooking), tmp_path)
 
 
 def test_the_state_of_a_flower_context_belongs_to_the_client(tmp_path):

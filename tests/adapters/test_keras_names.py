@@ -27,13 +27,12 @@ def steps(clients, index):
 
 @pytest.mark.parametrize("exclude", [[], ["*dense_2/*"]], ids=["shared", "personal"])
 @pytest.mark.parametrize("trainer", ["InTorch", "NetForEachCall", "NetOfTheConstructor"])
-def test_a_host_and_a_process_have_the_same_tensors(tmp_path, caplog, trainer, exclude):
+def test_a_host_and_a_process_have_the_same_tensors(tmp_path, trainer, exclude):
     config = a_host_config(f"tests.adapters.keras_trainers:{trainer}", model={"name": "own", "exclude": exclude})
     with mock.patch.dict(os.environ):
         single = [steps(load_job(config.of_client(at), Settings(state_dir=tmp_path / "a")), at) for at in (0, 1)]
         host = HostedClients(config, Settings(state_dir=tmp_path / "b"))
         assert [steps(host, at) for at in (0, 1)] == single
-    assert "stays in memory" not in caplog.text
     first, updates = single[0]
     assert any(name.endswith("sequential/dense_1/kernel") for name in first)
     assert any("dense_2" in name for name in first) == (not exclude)

@@ -58,7 +58,7 @@ def test_the_traces_of_its_defaults_are_no_state(tmp_path, kind):
     update(client, base, 1)
     assert digest(update(client, base, 2)) == expected
     summary = client.keeper.summary()
-    assert (summary.problem, summary.since) == (None, 1 if kind is WithTokenizer else None)
+    assert summary.since == (1 if kind is WithTokenizer else None)
     restarted_as_host = HostedClients(a_host_config(kind), Settings(state_dir=tmp_path))
     assert digest(update(restarted_as_host, base, 2)) == expected
 
@@ -76,11 +76,17 @@ class Kept(Whole):
         self.loops = {"last": loop}
 
 
-def test_a_loop_that_the_trainer_keeps_still_has_its_mixed_precision():
+class KeptForInspection(Kept):
+    transient = ("loops",)
+
+
+def test_a_loop_that_the_trainer_keeps_is_refused_unless_it_is_transient():
     client, base = started(Kept)
+    with pytest.raises(TrainerError, match=r"cannot be stored.*transient"):
+        update(client, base, 1)
+    client, base = started(KeptForInspection)
     update(client, base, 1)
-    assert "_original_forward" in vars(client.trainer.model)
-    assert client.keeper.summary().problem
+    assert client.keeper.summary().since is None
 
 
 def test_peft_config_is_refused_before_the_training(tmp_path):

@@ -71,6 +71,42 @@ def test_one_of_two_jobs_gets_a_claim_and_only_after_its_holder(cluster, home):
     assert cluster.pods(home, loser) == cluster.pods(home, "other") == []
 
 
+def a_job_with_state(name, **spec):
+    return a_job(name, model={"name": "mlp", "parameters": {"hiddenSizes": [4]}, "exclude": ["?2"]}, **spec)
+
+
+def state_claims(cluster, home):
+    return [claim["metadata"] for claim in cluster.api.list(CLAIMS, home) if "-state-" in claim["metadata"]["name"]]
+
+
+def test_a_continued_job_has_the_state_of_its_clients_and_is_refused_without_it(cluster, home, tmp_path):
+    first = a_job_with_state("first")
+    cluster.submit(home, first)
+    claim = f"first-{cluster.job(home, 'first')['metadata']['uid'][:8]}-aggregator-0"
+    cluster.until_phase(home, "first", "Complete")
+    remove(cluster, home, "first")
+    kept = state_claims(cluster, home)
+    assert [item.get("ownerReferences", []) for item in kept] == [[], []]
+
+    cluster.submit(home, continuing(first, "second", claim, rounds=4))
+    digest = cluster.until_phase(home, "second", "Complete")["model"]["digest"]
+    assert digest == fedjob.Job.from_dict(first).replace(rounds=4).run(tmp_path / "calm").digest
+    assert [item["uid"] for item in state_claims(cluster, home)] == [item["uid"] for item in kept]
+
+    remove(cluster, home, "second")
+    cluster.api.delete(CLAIMS, home, kept[1]["name"])
+    cluster.submit(home, continuing(first, "third", claim, rounds=6))
+    assert kept[1]["name"] in cluster.until_reason(home, "third", "CannotContinue")["message"]
+
+
+def test_the_claims_of_clients_are_deleted_with_the_model(cluster, home):
+    cluster.submit(home, a_job_with_state("j", aggregator={"storage": {"retentionPolicy": {"whenDeleted": "Delete"}}}))
+    cluster.until_phase(home, "j", "Complete")
+    assert len(state_claims(cluster, home)) == 2
+    cluster.delete(home, "j")
+    wait_until(lambda: not cluster.leftovers(home, [CLAIMS]), "the end of all claims")
+
+
 def test_a_claim_without_a_record_is_read_and_continued_on_the_users_word(cluster, home, call, tmp_path):
     first = a_job("j", clients=1, **JUDGED)
     cluster.submit(home, first)

@@ -13,7 +13,8 @@ def test_pods_run_a_script_with_its_literal_arguments_as_a_local_run_does(cluste
     done = call("submit", folder / "job.yaml", "--watch")
     assert done.returncode == 0, done.stdout + done.stderr
     assert ", ".join(FILES) in done.stderr
-    assert "StateNotKept" not in str(status := cluster.status(home, "run-walk"))
+    assert any("-fedjob-state-" in claim for claim in cluster.leftovers(home, ["persistentvolumeclaims"]))
+    status = cluster.status(home, "run-walk")
     assert {metric["name"]: metric["value"] for metric in status["metrics"]}["position"] == POSITION
     assert status["model"]["digest"] == fedjob.Job.from_yaml(folder / "job.yaml").run(tmp_path / "run").digest
 

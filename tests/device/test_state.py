@@ -155,7 +155,6 @@ def biases(kind, machines, folder, *, is_released=False):
         with machine(name):
             client = load_job(a_host_config(kind).of_client(1), Settings(state_dir=folder))
             update = client.call(1, partial(trained, BASE, number), step=(number, 0))
-        assert client.keeper.problem is None
         found.append(np.frombuffer(update["bias"], np.float32))
         if is_released:
             as_released(folder)

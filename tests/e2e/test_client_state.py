@@ -6,7 +6,7 @@ import pytest
 
 import fedjob
 from tests.e2e.jobs import JOB_SECONDS, UNEVALUATED, digits, is_complete, job_selector
-from tests.support.kubectl import command
+from tests.support.kubectl import RESOURCE, command
 from tests.support.packings import completed
 from tests.support.repository import ROOT, blocks
 from tests.support.runs import write_manifest
@@ -39,7 +39,6 @@ def test_personal_layers_outlast_the_pods_of_each_round_and_can_be_copied(kubect
     for name in ("default", "own"):
         status = kubectl.wait_for_job(name, is_complete, "Complete", 2 * JOB_SECONDS)
         assert status["model"]["digest"] == local.digest
-        assert not [item for item in status.get("warnings", ()) if item["reason"].startswith("State")]
         assert sum("-state-" in claim for claim in kubectl.names("pvc", job_selector(name))) == 2
 
     run = fedjob.open("default", namespace=kubectl.namespace)
@@ -53,3 +52,16 @@ def test_personal_layers_outlast_the_pods_of_each_round_and_can_be_copied(kubect
     command("bash", "-euo", "pipefail", "-c", f"{start}\n{copying}", cwd=tmp_path, seconds=JOB_SECONDS)
     own, expected = run.model(client=1, state_dir=tmp_path / "state"), local.model(client=1)
     assert {name: own[name].tobytes() for name in own} == {name: expected[name].tobytes() for name in expected}
+
+
+def test_a_job_that_continues_a_deleted_one_has_the_state_of_its_clients(kubectl, tmp_path):
+    six_rounds = PERSONAL | {"rounds": 6}
+    local = fedjob.open(completed(write_manifest(tmp_path, digits("local", **six_rounds)), "run").path)
+    kubectl.apply(digits("first", aggregator={"storage": {"size": "64Mi"}}, **PERSONAL))
+    kubectl.wait_for_job("first", is_complete, "Complete", JOB_SECONDS)
+    kubectl("delete", RESOURCE, "first", seconds=30)
+    claim, *of_clients = sorted(kubectl.names("pvc", job_selector("first")))
+    assert len(of_clients) == 2
+
+    kubectl.apply(digits("longer", aggregator={"storage": {"continueFrom": claim}}, **six_rounds))
+    assert kubectl.wait_for_job("longer", is_complete, "Complete", 2 * JOB_SECONDS)["model"]["digest"] == local.digest

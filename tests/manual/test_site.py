@@ -41,7 +41,7 @@ QUERIES = {
     "multi-cluster": "operate/multi-cluster",
     "encryption at rest": "operate/storage",
     "maxModelBytes": "reference/policy",
-    "StateNotStorable": "reference/warnings",
+    "VolumeTooSmall": "reference/warnings",
 }
 SCROLLABLE = "html, .md-typeset__scrollwrap, pre > code"
 CUT_OFF = "all => all.filter(box => box.scrollWidth > box.clientWidth + 1).map(box => box.innerText.slice(0, 80))"

@@ -65,14 +65,14 @@ def hosted(host: Callable[[], HostedClients], base: Params) -> dict[tuple[int, i
     return found
 
 
-def assert_same_on_hosts(config: ClientConfig, folder: Path | None, *, restarts: bool = True) -> None:
+def assert_same_on_hosts(config: ClientConfig, folder: Path | None) -> None:
     """Assert that a host gives the updates of separate processes, also if each round has a new one."""
     base = initial_model(config)
     expected = alone(config, base)
     with mock.patch.dict(os.environ):
         host = HostedClients(config, Settings(state_dir=folder and folder / "kept"))
     assert hosted(lambda: host, base) == expected
-    if restarts and folder:
+    if folder:
         assert hosted(lambda: HostedClients(config, Settings(state_dir=folder / "restarted")), base) == expected
 
 

@@ -23,6 +23,7 @@ HERE = os.path.dirname(with_users_paths(__file__))
 class Counting:
     def __init__(self, context):
         context.load_data()
+        self.folder = context.state_folder
         self.index, self.calls = int(os.environ["FEDJOB_CLIENT_INDEX"]), 0
 
     def init(self, seed):
@@ -35,6 +36,8 @@ class Counting:
         self.calls += 1
         if (config.round, self.index) == (3, 1) and os.path.exists(order := HERE + "/crash"):
             os.remove(order)
+            for file in self.folder.glob(os.environ.get("LOST_FILES", "nothing")):
+                file.unlink()
             os._exit(137)
         if (config.round, self.index) == (3, 1) and os.path.exists(order := HERE + "/hang"):
             os.remove(order)
@@ -48,6 +51,17 @@ class Reading(Counting):
     def step(self):
         self.rows = (row for row in range(3))
         return float(self.calls)
+
+STEPS = []
+
+class Recording(Counting):
+    def step(self):
+        STEPS.append(super().step())
+        return STEPS[-1]
+
+class Global(Recording):
+    def step(self):
+        return super().step() + len(STEPS)
 """
 MASKED = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
 
@@ -73,27 +87,60 @@ def test_a_crash_and_a_process_for_each_round_change_nothing(tmp_path):
     assert warnings_of(disturbed) == {}
 
 
+def failure_of(file, **variables):
+    done = fedjob("run", file, "--dir", "run", cwd=file.parent, **variables)
+    status = Folder(file.parent / "run").document()["status"]
+    assert (done.returncode, status["phase"]) == (1, "Failed"), done.stdout + done.stderr
+    return status["reason"], status["rounds"]["committed"], status["message"]
+
+
 @pytest.mark.parametrize(
     ("trainer", "spec", "reason", "remedy"),
     [
         ("Counting", {}, "StateNotKept", "spec.clientState.persistent"),
-        pytest.param("Counting", MASKED, "StateNotKept", "spec.clientState.persistent", marks=pytest.mark.slow),
+        ("Reading", {}, "StateNotStorable", "Stateful"),
         pytest.param("Reading", MASKED, "StateNotStorable", "Stateful", marks=pytest.mark.slow),
     ],
 )
-def test_a_job_warns_of_state_at_risk_and_again_when_it_is_lost(tmp_path, trainer, spec, reason, remedy):
+def test_state_at_risk_fails_the_first_round(tmp_path, trainer, spec, reason, remedy):
+    file = packed_job(tmp_path, 3, 1, f"counting:{trainer}", **spec)
+    found, committed, message = failure_of(file, **{TEMPORARY_STATE_VARIABLE: str(int(trainer == "Counting"))})
+    assert (found, committed, remedy in message) == (reason, 0, True), message
+
+
+@pytest.mark.parametrize("per_pod", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_state_in_a_global_fails_the_job(tmp_path, per_pod):
+    reason, _, message = failure_of(packed_job(tmp_path, 2, per_pod, "counting:Global"))
+    assert (reason, "changes counting.STEPS" in message) == ("StateNotStorable", True), message
+
+
+@pytest.mark.slow
+def test_a_global_history_that_no_training_reads_changes_nothing(tmp_path):
+    with_history = completed(packed_job(tmp_path, 2, 1, "counting:Recording"), "history")
+    assert with_history.digests() == completed(packed_job(tmp_path, 2, 1, "counting:Counting"), "plain").digests()
+
+
+@pytest.mark.parametrize(
+    ("pattern", "spec"),
+    [
+        ("trainer-*.state", {}),
+        pytest.param("trainer-2-0.state", {}, marks=pytest.mark.slow, id="old copy"),
+        pytest.param("trainer-*.state", MASKED, marks=pytest.mark.slow, id="masked"),
+    ],
+)
+def test_a_lost_state_fails_the_job_before_its_round_is_committed(tmp_path, pattern, spec):
     (tmp_path / "crash").touch()
-    file = packed_job(tmp_path, 3, 1, f"counting:{trainer}", rounds=4, **spec)
-    done = fedjob(
-        "run", file, "--dir", "run", cwd=tmp_path, **{TEMPORARY_STATE_VARIABLE: str(int(trainer == "Counting"))}
-    )
-    assert done.returncode == 0, done.stderr
-    run = Folder(tmp_path / "run")
-    warnings = warnings_of(run)
-    assert {name: number for name, (number, _) in warnings.items()} == {reason: 1, "StateLost": 3}
-    assert remedy in warnings[reason][1]
-    assert "client 1 trained round 3" in warnings["StateLost"][1]
-    assert [record.lost_state for record in run.rounds()] == [None, None, None, (1,), None]
+    file = packed_job(tmp_path, 3, 1, "counting:Counting", **spec)
+    reason, committed, message = failure_of(file, LOST_FILES=pattern)
+    assert (reason, committed, "clients-1 lacks the state" in message) == ("StateLost", 2, True), message
+    assert not [*tmp_path.glob("run/clients/**/update*")]
+
+
+@pytest.mark.slow
+def test_a_masked_run_keeps_the_states_and_no_unmasked_update(tmp_path):
+    run = completed(packed_job(tmp_path, 3, 1, "counting:Counting", **MASKED), "run").path
+    assert len([*run.glob("clients/*/client-*/trainer-3-0.state")]) == len([*run.glob("clients/*/party-*/")]) == 3
+    assert not [*run.glob("clients/**/update*")]
 
 
 @pytest.mark.slow
@@ -125,7 +172,7 @@ def test_a_client_that_a_person_starts_fixes_its_hash_seed(tmp_path):
 
 
 @pytest.mark.slow
-def test_an_interrupted_run_resumes_with_its_state_unless_that_is_damaged(tmp_path):
+def test_an_interrupted_run_resumes_with_its_state_unless_that_is_damaged_or_missing(tmp_path):
     file = packed_job(tmp_path, 2, 1, "counting:Counting")
     calm = completed(file, "calm")
     (tmp_path / "hang").touch()
@@ -142,4 +189,7 @@ def test_an_interrupted_run_resumes_with_its_state_unless_that_is_damaged(tmp_pa
         "cannot be resumed, and was not changed" in fedjob("run", file, "--dir", "run", "--resume", cwd=tmp_path).stderr
     )
     state.write_bytes(whole)
+    hidden = state.parent.rename(tmp_path / "elsewhere")
+    assert "lacks the state of client 1" in fedjob("run", file, "--dir", "run", "--resume", cwd=tmp_path).stderr
+    hidden.rename(state.parent)
     assert completed(file, "run", "--resume").digests() == calm.digests()

@@ -5,26 +5,31 @@ It has a subfolder with checkpoints for each aggregator, and the layers and stat
 
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Final
 
 from filelock import FileLock, Timeout
 
 from fedjob._errors import ResultError, file_errors
+from fedjob._local.folder import RunFolder
 from fedjob._local.large_files import content_of
 from fedjob_operator._adapters.run_folder import aggregator_folders
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import client_group, client_titles
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensors import read_header, xxh3_of
 from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, inspect_folder
 from fedjob_protocol.aggregator_api import CheckpointInfo
 
+_REMEDY: Final = "restore it, or start a new job from the last model with model.initFrom"
+
 
 def check_resumable(path: Path, job: FederatedJob) -> None:
     """Refuse a folder on which the job would fail.
 
     Raises:
-        FedjobError: If no aggregator has the job's last round intact, or a client's layers or state are damaged.
+        FedjobError: If no aggregator has the job's last round intact, or a client's state is damaged or missing.
     """
     folders = [path / name for name in aggregator_folders(job)]
     with file_errors(path):
@@ -37,11 +42,21 @@ def check_resumable(path: Path, job: FederatedJob) -> None:
             try:
                 read_header(content_of(file))
             except Refusal as refusal:
-                problems.append(f"{file} is damaged: {refusal}; restore it, or delete it to reset these layers")
+                problems.append(f"{file} is damaged: {refusal}; {_REMEDY}")
         damaged = filter(_is_damaged, sorted(path.glob("clients/*/*/trainer-*.state")))
-        problems += [f"{file} is damaged; restore it, or delete all trainer-*.state there" for file in damaged]
+        problems += [f"{file} is damaged; {_REMEDY}" for file in damaged]
+        if not problems and (lacking := _clients_without_state(path, job)):
+            problems.append(f"{path / 'clients'} lacks the state of {client_titles(job, lacking)}; {_REMEDY}")
     if problems:
         raise ResultError(f"{path} cannot be resumed, and was not changed: {'; '.join(problems)}")
+
+
+def _clients_without_state(path: Path, job: FederatedJob) -> list[int]:
+    """Check the clients of the last round. The aggregator checks the others when they train."""
+    stored = {file.parent.name for file in path.glob("clients/*/client-*/trainer-*.state")}
+    records = RunFolder(path).rounds(job, since=job.status.rounds.committed, limit=1)
+    clients = [item.client for record in records for item in record.contributors if item.state_since is not None]
+    return [index for index in clients if f"client-{index}" not in stored and not client_group(job, index).external]
 
 
 def _is_damaged(state: Path) -> bool:

@@ -7,6 +7,9 @@ from fedjob._errors import FedjobError
 from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.template import TEMPLATE, WITH_BASELINE
+from fedjob_operator._build.claims import client_claims
+from fedjob_operator._core.lifecycle.acceptance import as_accepted
+from fedjob_operator._core.state.context import Platform
 from fedjob_operator._validation.rules import local_problems
 from tests.support.runs import manifest
 
@@ -31,8 +34,9 @@ def test_a_draft_mentions_it_only_if_its_job_can_have_it():
 
 
 def test_a_large_model_gets_large_claims():
-    spec = with_baseline(draft(aggregator={"storage": {"size": "3Gi"}}), is_wanted=True)["spec"]
-    assert (spec["training"], spec["clientState"]["size"]) == ({"localBaseline": True}, "3Gi")
+    job = check_document(with_baseline(draft(aggregator={"storage": {"size": "3Gi"}}), is_wanted=True))
+    (claim,) = client_claims(as_accepted(job, Platform()), 0).values()
+    assert claim["spec"]["resources"]["requests"]["storage"] == "3Gi"
 
 
 def test_the_secure_sums_of_a_federation_are_not_dropped_for_it():

@@ -12,6 +12,7 @@ from fedjob._engine.preloading import libraries_of
 from fedjob._local.code import Code
 from fedjob._local.machine import Machine
 from fedjob._manifest.reading import check_document, load_manifest
+from fedjob_operator._core.state.client_state import has_state_claims
 from fedjob_operator._validation.rules import local_notes, local_problems, unsupported_on_cluster
 from tests.integration.steering import invoke
 from tests.support.own_code import write_files
@@ -44,7 +45,7 @@ def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
     job = load_manifest(tmp_path / "job.yaml")
     (group,) = job.spec.client_groups
     assert (group.trainer, list(group.args), group.replicas) == ("src/run-walk.py", ARGS, 4)
-    assert job.spec.client_state.persistent
+    assert has_state_claims(job.spec, group)
     assert job.spec.privacy.secure_aggregation
     assert local_problems(job) == local_notes(job) == unsupported_on_cluster(job.spec) == []
     assert archive(job).files == list(FILES)
@@ -151,11 +152,10 @@ def test_a_resumed_run_notices_an_edit_beside_the_script(tmp_path):
         warn_of_changes(before, with_code_digest(job, code))
 
 
-def test_a_framework_gets_the_image_with_pytorch_and_volumes(tmp_path, archive):
+def test_a_framework_gets_the_image_with_pytorch(tmp_path, archive):
     write_files(tmp_path, {"train.py": "import transformers\n" + FEDERATED})
     packed = archive(a_job())
     assert packed.fields["torch"]
-    assert packed.has_state
 
 
 def test_a_missing_script_or_library_is_named_with_a_dockerfile(tmp_path, archive):

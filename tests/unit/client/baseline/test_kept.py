@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 from dataclasses import replace
+from unittest import mock
 from xml.etree import ElementTree as ET
 
 import pytest
@@ -13,8 +14,8 @@ from fedjob_client._baseline.page import as_html
 from fedjob_client._baseline.reading import Comparison
 from fedjob_client._federation.commands import compare
 from fedjob_client._federation.options import FolderOptions
-from fedjob_client._training.personal import forget_old_jobs
-from fedjob_client.errors import GpuFailedError, SettingsError
+from fedjob_client._training.baseline_files import LoneModels
+from fedjob_client.errors import DataError, GpuFailedError, SettingsError
 from fedjob_protocol._records.local_baseline import Rocs
 from tests.support.hosted import a_host_config
 from tests.support.lone_clients import Clients
@@ -83,10 +84,20 @@ def test_damaged_and_unwritable_files_do_not_reach_the_job(tmp_path):
     (tmp_path / "job-1/client-0/alone/model-2.safetensors").write_bytes(b"damaged")
     own.train(0, model)
     assert own.evaluate(0, replace(model, round=3)).metrics
-    assert "failed in round 3" in kept(tmp_path).problem
+    assert "could not be evaluated" in kept(tmp_path).problem
     shutil.rmtree(tmp_path / COMPARISONS)
     (tmp_path / COMPARISONS).touch()
     assert own.evaluate(0, replace(model, round=3)).metrics
+
+
+def test_a_passing_error_of_the_disk_does_not_end_the_training_alone(tmp_path):
+    own = clients(tmp_path)
+    model = own.run(2).model
+    with mock.patch.object(LoneModels, "store", side_effect=DataError("no space")):
+        own.train(0, model)
+    own.train(0, replace(model, round=3))
+    own.evaluate(0, replace(model, round=4))
+    assert (kept(tmp_path).problem, kept(tmp_path).rounds_alone) == (None, 3)
 
 
 @pytest.mark.parametrize("loses_comparisons", [False, True])
@@ -104,16 +115,12 @@ def test_a_lost_state_is_not_taken_for_a_worse_model(loses_comparisons, tmp_path
         assert (found.metrics, "lost its state" in found.problem) == ({}, True)
 
 
-def test_a_member_reads_it_in_each_format_after_newer_jobs(tmp_path, capsys):
+def test_a_member_reads_it_in_each_format(tmp_path, capsys):
     def shown(output):
         compare(own.config.job_name, output=output, where=FolderOptions(state_dir=tmp_path))
         return capsys.readouterr().out
 
     (own := clients(tmp_path)).run()
-    for number in range(4):
-        (tmp_path / f"newer-{number}/client-0").mkdir(parents=True)
-    forget_old_jobs(tmp_path)
-    assert not (tmp_path / "job-1").exists()
     found, text = json.loads(shown("json")), shown("text")
     low, high = found["metrics"]["accuracy"]["differenceInterval"]
     assert f"{found['verdict']} (accuracy) after round 3" in text

@@ -14,7 +14,6 @@ from fedjob_client._differential.budget import best_order
 from fedjob_client._differential.errors import BudgetSpentError, LedgerError
 from fedjob_client._differential.ledger import FOLDER, data_ledger, job_ledger
 from fedjob_client._differential.records import proof_of
-from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import TrainerError, public_message
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy import accountant
@@ -135,18 +134,6 @@ def test_a_missing_ledger_refuses(tmp_path):
     file_of(tmp_path).unlink()
     with pytest.raises(LedgerError, match="is missing"):
         train_once(job)
-
-
-def test_forgetting_old_jobs_keeps_their_ledgers(tmp_path):
-    job = started(private_config(), tmp_path)
-    train_once(job, **FULL)
-    for number in range(1, 9):
-        (tmp_path / f"job-{number}" / "client-0").mkdir(parents=True)
-        os.utime(tmp_path / f"job-{number}", (number, number))
-    forget_old_jobs(tmp_path)
-    restart()
-    assert not (tmp_path / "job-1").exists()
-    assert train_once(job, **FULL).report.spending.epsilon == after(2)
 
 
 def at_order_5(trainings):

@@ -18,7 +18,7 @@ from fedjob_client._datasets.shared import SharedData
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
 from fedjob_client._tables import site_table
-from fedjob_client.errors import DataError
+from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Update
 from fedjob_protocol.config import DataConfig
@@ -206,10 +206,9 @@ def test_without_a_folder_state_stays_in_memory(trainer):
 @pytest.mark.parametrize(
     ("trainer", "name"), [(Generating, "batches"), (Closing, "count"), (Viewing, "flat"), (Overwriting, "data")]
 )
-def test_state_that_cannot_be_stored_stays_in_memory_with_one_warning(tmp_path, caplog, trainer, name):
-    assert_same_on_hosts(a_host_config(trainer), tmp_path, restarts=False)
-    (warning,) = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert f" {name}" in warning
+def test_state_that_cannot_be_stored_fails_the_first_training(tmp_path, trainer, name):
+    with pytest.raises(TrainerError, match=rf"cannot be stored: .*\b{name}\b"):
+        value(a_host(trainer, tmp_path), 0, 1)
 
 
 def test_a_repeated_step_starts_from_the_same_state(tmp_path):
@@ -242,7 +241,7 @@ def test_a_damaged_state_names_its_file_and_the_remedy(tmp_path):
     value(host, 1, 1)
     (file,) = state_files(tmp_path)
     file.write_bytes(file.read_bytes()[:-1])
-    with pytest.raises(DataError, match=r"client-1.trainer-1-0.state is damaged; restore it, or delete"):
+    with pytest.raises(DataError, match=r"client-1.trainer-1-0.state is damaged; restore it, or start a new job"):
         value(host, 1, 2)
 
 

@@ -6,6 +6,8 @@ from unittest import mock
 import pytest
 
 from fedjob_client._checks.trial import call_once
+from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
+from fedjob_client._lifecycle.pickling import NotStorableError
 from fedjob_protocol.training import TrainingConfig
 from tests.unit.client.builders import a_config
 
@@ -25,10 +27,23 @@ class Trainer:
 """
 
 
-@pytest.mark.parametrize(("function", "warns"), [("sum", True), ("max", False)])
-def test_a_changed_global_is_named_only_if_it_changes_the_update(tmp_path, monkeypatch, function, warns):
-    (tmp_path / f"global_{function}.py").write_text(TRAINER.format(function))
-    monkeypatch.syspath_prepend(tmp_path)
+def checked(function, folder, monkeypatch):
+    (folder / f"global_{function}.py").write_text(TRAINER.format(function))
+    monkeypatch.syspath_prepend(folder)
     with mock.patch.dict(os.environ):
-        results = call_once(a_config(trainer=f"global_{function}:Trainer"), TrainingConfig())
-    assert (f"changes global_{function}.SEEN" in results.get("warning", "")) == warns
+        return call_once(a_config(trainer=f"global_{function}:Trainer"), TrainingConfig())
+
+
+def test_a_global_that_changes_the_update_is_refused(tmp_path, monkeypatch):
+    with pytest.raises(NotStorableError, match=r"changes global_sum\.SEEN.*keep these values in self"):
+        checked("sum", tmp_path, monkeypatch)
+
+
+def test_a_global_that_does_not_change_the_update_passes(tmp_path, monkeypatch):
+    assert checked("max", tmp_path, monkeypatch)["examples"] == 1
+
+
+def test_a_random_training_that_has_filled_a_cache_passes():
+    repetitions = iter([WatchedTraining([], "second"), WatchedTraining([], "third")])
+    check_globals(WatchedTraining(["net.CACHE"], "first"), lambda: next(repetitions))
+    assert next(repetitions, None) is None

@@ -41,7 +41,7 @@ def test_unchanged_rows_are_not_stored(make):
         assert (len(data.seen), pickle.dumps(data.rows)) == (number, pickle.dumps(make()))
         data.seen.append([number])
         data.later.append([number])
-        kept = state.capture(None, if_changed=False)
+        kept = state.capture(if_changed=False)
         assert len(kept.values) < 500
 
 
@@ -86,7 +86,7 @@ def test_any_change_of_objects_that_refer_to_each_other_survives_restarts():
         for _ in range(4):
             change(data.rows, draw)
             expected = shape(data.rows[1:], {})
-            kept = state.capture(None, if_changed=False)
+            kept = state.capture(if_changed=False)
             data, state = restored(tangle, kept)
             assert shape(data.rows[1:], {}) == expected
             assert len(kept.values) < 2000
@@ -97,5 +97,5 @@ def test_the_log_names_a_large_state_once(monkeypatch, caplog):
     data, state = restored(lambda: np.zeros(1 << 17))
     for _ in range(2):
         data.rows[0] += 1
-        state.capture(None, if_changed=False)
+        state.capture(if_changed=False)
     assert caplog.text.count("storing 1 MiB for data") == 1

@@ -1,10 +1,14 @@
 """A client with a process of its own keeps its trainer, and its state outlasts both."""
 
+import gc
 import os
 import random
+import sqlite3
 import stat
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,8 +16,10 @@ import pytest
 from fedjob_client import randomness
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle import keeper
+from fedjob_client._lifecycle.pickling import NotStorableError
+from fedjob_client._lifecycle.stateless import NotKeptError
 from fedjob_client._program.service import load_job
-from fedjob_client.errors import Cancelled, TrainerError
+from fedjob_client.errors import Cancelled, DataError, TrainerError, public_message
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Stateful, TrainConfig, Update
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
@@ -182,34 +188,68 @@ def test_noise_neither_follows_from_the_seed_nor_reaches_the_disk(tmp_path, monk
     assert restarted.trainer.calls == 2
 
 
-def test_state_that_stops_being_storable_is_not_taken_from_an_earlier_round(tmp_path):
+def test_a_step_whose_state_cannot_be_stored_fails_and_keeps_the_earlier_state(tmp_path):
     client = a_client(Spoiling, tmp_path)
-    assert [value(client, number) for number in (1, 2, 3)] == [1, 2, 3]
-    assert "the attribute rows holds" in client.keeper.summary().problem
-    restarted = a_client(Spoiling, tmp_path)
-    assert value(restarted, 4) == 1
-    assert (client.keeper.summary().since, restarted.keeper.summary().since) == (1, 4)
+    value(client, 1)
+    with pytest.raises(NotStorableError, match=r"rows holds .* generator.*transient.*Stateful") as caught:
+        value(client, 2)
+    assert "rows" not in public_message(caught.value)
+    assert value(a_client(Spoiling, tmp_path), 3) == 2
 
 
-def test_a_folder_that_cannot_be_written_does_not_stop_the_training(tmp_path):
+class Transient(Spoiling):
+    transient = ("rows",)
+
+
+class Logging(Inferred):
+    def __init__(self):
+        super().__init__()
+        self.log = open(os.devnull, "w")  # noqa: SIM115, PTH123
+        self.database = sqlite3.connect(":memory:")
+        self.pool = ThreadPoolExecutor(1)
+
+    def value(self, config):
+        print(self.pool.submit(abs, -1).result(), self.database.execute("select 1").fetchone(), file=self.log)
+        return super().value(config)
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.parametrize("trainer", [Transient, Logging])
+def test_transient_attributes_and_handles_are_no_state(tmp_path, trainer):
+    assert [value(a_client(trainer, tmp_path), number) for number in (1, 2, 3)] == [1, 2, 3]
+    gc.collect()  # closes the handles while their warnings are ignored
+
+
+def test_a_write_that_fails_is_tried_again(tmp_path, monkeypatch):
     client = a_client(Inferred, tmp_path)
-    (client.context.state_folder / "trainer.new").mkdir(parents=True)
-    assert [value(client, number) for number in (1, 2)] == [1, 2]
-    assert "cannot write the trainer's state" in client.keeper.summary().problem
+    (obstacle := client.context.state_folder / "trainer.new").mkdir(parents=True)
+    monkeypatch.setattr(keeper, "time", SimpleNamespace(sleep=lambda _seconds: obstacle.rmdir()))
+    assert [value(client, 1), value(a_client(Inferred, tmp_path), 2)] == [1, 2]
 
 
-@pytest.mark.parametrize("trainer", [Inferred, Explicit])
-def test_a_pod_without_a_volume_neither_writes_nor_copies_a_large_state(tmp_path, monkeypatch, caplog, trainer):
+def test_a_disk_that_stays_full_fails_the_step_but_not_the_next_attempt(tmp_path, monkeypatch):
+    monkeypatch.setattr(keeper, "WRITE_PAUSES", (0,))
+    client = a_client(Inferred, tmp_path)
+    value(client, 1)
+    (obstacle := client.context.state_folder / "trainer.new").mkdir()
+    with pytest.raises(DataError, match=r"cannot write the trainer's state.*make room"):
+        value(client, 2)
+    obstacle.rmdir()
+    assert [value(client, 2), value(a_client(Inferred, tmp_path), 3)] == [2, 3]
+
+
+@pytest.mark.parametrize("trainer", [Inferred, Explicit, Drawing])
+def test_a_pod_without_a_volume_refuses_to_keep_state(tmp_path, monkeypatch, trainer):
     monkeypatch.setenv(TEMPORARY_STATE_VARIABLE, "1")
-    monkeypatch.setattr(keeper, "MAX_BYTES_IN_MEMORY", 1000)
-    client = a_client(trainer, tmp_path)
-    assert [value(client, number) for number in (1, 2)] == [1, 2]
-    summary = client.keeper.summary()
-    assert (summary.since, summary.is_durable, summary.problem, state_files(tmp_path)) == (1, False, None, [])
-    assert "no lasting state folder" in caplog.text
+    with pytest.raises(NotKeptError, match=r"clientState\.persistent"):
+        value(a_client(trainer, tmp_path), 1)
 
-    assert value(client, 2) == 3
-    assert "no lasting state folder" in client.keeper.summary().problem
+
+def test_without_a_volume_a_trainer_without_state_and_an_evaluator_work(tmp_path, monkeypatch):
+    monkeypatch.setenv(TEMPORARY_STATE_VARIABLE, "1")
+    assert value(a_client(Plain, tmp_path), 1) == 1
+    assert value(a_client(Spoiling, tmp_path, role=Role.EVALUATOR), 2, kind=1) == 1
+    assert state_files(tmp_path) == []
 
 
 def test_the_evaluator_does_not_share_the_state_of_the_client_with_its_index(tmp_path):
@@ -281,9 +321,9 @@ def test_a_member_hears_once_that_the_server_can_predict_its_random_numbers(tmp_
     assert caplog.text.count("mark_private") == 1
 
 
-@pytest.mark.parametrize(("trainer", "since"), [(Inferred, None), (Explicit, 1)])
-def test_a_job_with_differential_privacy_learns_only_of_a_declared_state(tmp_path, trainer, since):
+@pytest.mark.parametrize(("trainer", "second"), [(Inferred, 2), (Explicit, 2), (Plain, 1)])
+def test_with_differential_privacy_the_report_does_not_depend_on_what_a_trainer_keeps(tmp_path, trainer, second):
     privacy = a_host_config(privacy={"differential": {"unit": "Client", "noiseMultiplier": 1, "maxEpsilon": 9}}).privacy
     value(a_client(trainer, tmp_path, privacy=privacy), 1)
     client = a_client(trainer, tmp_path, privacy=privacy)
-    assert (value(client, 2), client.keeper.summary().since) == (2, since)
+    assert (value(client, 2), client.keeper.summary().since) == (second, 1)

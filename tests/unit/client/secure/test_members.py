@@ -9,7 +9,6 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._secure.job import check_own_key, site_identity
 from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
 from fedjob_client._training.encoding import encode_update
-from fedjob_client._training.personal import KEPT_JOBS
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._numerics.fixed_point import SUM_LIMIT, fitting
 from fedjob_protocol._numerics.seeds import training_seed
@@ -200,7 +199,7 @@ async def test_a_seal_outlasts_a_restart_another_index_and_further_jobs(tmp_path
         await server.seeds((await server.train())["roster"])
         for member in server.members:
             await member.restart()
-        for uid in ("seals", "client-0", *(f"job-{number}" for number in range(KEPT_JOBS + 1))):
+        for uid in ("seals", "client-0", *(f"job-{number}" for number in range(2))):
             (tmp_path / SITES[0] / uid / "client-0").mkdir(parents=True, exist_ok=True)
             await server.members[0].join(0, jobUid=uid)
         server.members.reverse()

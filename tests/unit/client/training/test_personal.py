@@ -1,25 +1,13 @@
 """Personal layers never leave the client, and repeated training gives the same result."""
 
-import os
-
 import numpy as np
 import pytest
 
-from fedjob_client._training.personal import Folder, Personal, forget_old_jobs, needed_rounds
+from fedjob_client._training.personal import Folder, Personal, needed_rounds
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.trainer import EvalConfig, TrainConfig, Update
 
 EXCLUDE = ["head.*"]
-
-
-def test_only_the_last_jobs_keep_their_layers(tmp_path):
-    for number in range(5):
-        folder = tmp_path / f"job-{number}"
-        Folder(folder / "client-0")[1] = {"w": np.zeros(2, np.float32)}
-        os.utime(folder, (number, number))
-    (tmp_path / "audit.jsonl").touch()
-    forget_old_jobs(tmp_path)
-    assert sorted(path.name for path in tmp_path.iterdir()) == ["audit.jsonl", "job-2", "job-3", "job-4"]
 
 
 class Adder:
@@ -114,7 +102,7 @@ def test_types_and_scalars_round_trip_through_the_folder(tmp_path):
 def test_a_damaged_file_is_reported(tmp_path):
     train(personal(Folder(tmp_path)), 1)
     (tmp_path / "1.safetensors").write_bytes(b"something else")
-    with pytest.raises(DataError, match=r"1\.safetensors.*delete it"):
+    with pytest.raises(DataError, match=r"1\.safetensors.*restore the file"):
         train(personal(Folder(tmp_path)), 2)
 
 

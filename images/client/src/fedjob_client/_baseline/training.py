@@ -55,7 +55,7 @@ def lone_models(job: Loaded) -> LoneModels:
     """Return a client's files; raise `SettingsError` if it has no folder for them."""
     if job.context.state_folder is None:
         raise SettingsError("training.localBaseline keeps a model at each client; start the client with --state-dir")
-    return LoneModels(job.context.state_folder, job.keeper.settings.job_digest)
+    return LoneModels(job.context.state_folder, job.keeper.settings.required_digest)
 
 
 def train_alone(

@@ -30,6 +30,7 @@ from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -172,7 +173,8 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watch
             "state: a new trainer with the stored state_dict trains differently from the one that has run, so a "
             "restart would change the model; add all that a training changes, such as generators and schedulers"
         )
-    if watches_globals and not differential(job.config.privacy, PrivacyUnit.RECORD):  # that has a loop of its own
+    has_own_loop = differential(job.config.privacy, PrivacyUnit.RECORD)
+    if watches_globals and not has_own_loop and not nondeterminism.causes():
         check_globals(watched(), watched)
 
 

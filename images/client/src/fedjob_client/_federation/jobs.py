@@ -129,8 +129,13 @@ class SiteJobs:
         """Delete the mandate in a job's folder, and the job's last unmasked update."""
         mandate = read_record(job / MANDATE_FILE, Mandate)
         if mandate:
-            for file in self._folder.state_dir.glob(f"{state_name(mandate.analysis.config)}/{UPDATE_FILE}*"):
+            config = mandate.analysis.config
+            state = self._folder.state_dir / state_name(config)
+            for file in state.glob(f"{UPDATE_FILE}*"):
                 file.unlink(missing_ok=True)
+            # A project's job is never continued, and its state may tell of patients who withdraw later.
+            if mandate.project and not (config.model.exclude or config.baseline):
+                shutil.rmtree(state, ignore_errors=True)
         (job / MANDATE_FILE).unlink(missing_ok=True)
 
     def _review_open(self, job: JobNotice, policy: SitePolicy | None, trust: KeyTrust, review: JobsReview) -> None:

@@ -76,8 +76,15 @@ class StateSettings:
     """The job has differential privacy, so it must not learn whether the data have changed an attribute."""
     job_digest: str = ""
     """A member's digest of trainer, data and privacy. A state that was stored under another one is not used."""
+    is_approved: bool = False
+    """The folder belongs to one job that a site has approved. Its state then holds even if the site moves its data."""
     stateless: Stateless | None = None
     """Set if the job declares that there is no state. A step that leaves one then fails."""
+
+    @property
+    def required_digest(self) -> str | None:
+        """The digest that a stored file must have; ``None`` accepts all."""
+        return None if self.is_approved else self.job_digest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -332,7 +339,7 @@ class StateKeeper:
     def _files_for(self, step: Step) -> StateFiles:
         settings = self._settings
         if settings.folder and self._may_have_state:
-            return StateFiles(settings.folder, step, settings.job_digest)
+            return StateFiles(settings.folder, step, settings.required_digest)
         return StatesInMemory(self._memory, step)
 
     def _has_state_of(self, step: Step | None) -> bool:

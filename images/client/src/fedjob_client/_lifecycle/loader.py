@@ -269,7 +269,11 @@ class TrainerLoader:
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
             job_digest=job_digest(config) if context.is_member else "",
+            is_approved=self._is_approved(),
         )
+
+    def _is_approved(self) -> bool:
+        return mandate_of(self._settings.site) is not None
 
     def context(self, config: ClientConfig) -> ClientContext:
         """Return a new context of a client."""

@@ -50,7 +50,7 @@ class NotStorableError(StateError):
     reason = Reason.STATE_NOT_STORABLE
 
     def __init__(self, problem: str, remedy: str = NAME_THE_STATE) -> None:
-        public = "the trainer's state cannot be stored; the client's log has the cause and the remedy"
+        public = f"the trainer's state cannot be stored, and the client's log says why; {remedy}"
         super().__init__(f"the trainer's state cannot be stored: {problem}; {remedy}", public)
 
 

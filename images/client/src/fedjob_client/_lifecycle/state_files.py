@@ -77,10 +77,11 @@ def is_training(step: Step | None) -> bool:
 class StateFiles:
     """One step's view of a client's folder. Raises `DataError` if a file cannot be read or written.
 
-    The ``job_digest`` identifies trainer, data and privacy settings. A file of another one counts as empty.
+    The ``job_digest`` identifies trainer, data and privacy settings. A file of another one counts as empty;
+    ``None`` accepts all.
     """
 
-    def __init__(self, folder: Path, step: Step, job_digest: str = "") -> None:
+    def __init__(self, folder: Path, step: Step, job_digest: str | None = "") -> None:
         self._folder = folder
         self._step = step
         self._job_digest = job_digest
@@ -133,7 +134,7 @@ class StateFiles:
             raise DataError(f"the trainer's state in {file} is damaged; restore it, or {REMEDY}")
         content = pickle.loads(payload)  # noqa: S301 - written by this client, never received
         job_digest = content.pop("job_digest", "")
-        return Kept(**content) if job_digest == self._job_digest else NOTHING
+        return Kept(**content) if self._job_digest in (None, job_digest) else NOTHING
 
     def _write(self, kept: Kept) -> None:
         content = {item.name: getattr(kept, item.name) for item in fields(kept)} | {"job_digest": self._job_digest}

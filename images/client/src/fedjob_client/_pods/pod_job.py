@@ -59,6 +59,10 @@ class _PodLoader(TrainerLoader):
     def _track(self, config: ClientConfig, data: DataConfig) -> ProvenanceTracker:
         return ProvenanceTracker(config, data, self._settings, of_data=False)  # the member has the key for those
 
+    @override
+    def _is_approved(self) -> bool:
+        return True
+
 
 class PodJob:
     """The job of a pod, below the folder ``root``. ``charge`` stands for the site's ledgers."""

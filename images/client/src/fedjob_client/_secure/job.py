@@ -153,7 +153,7 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
 
 def _member_folder(root: Path, config: ClientConfig, site: SitePolicy) -> PartyFolder:
     """Return the files of a client at a site. It has one list of seals, whatever index the server gives it."""
-    # The seals lie apart from the job's own folder, since a server can get that deleted by sending further jobs.
+    # The seals lie apart from the job's own folder, since they have to outlast that.
     seals = root / "_seals" / f"job-{config.job_uid}"
     mandate = mandate_of(site)
     state = root / state_name(mandate.analysis.config) if mandate else root

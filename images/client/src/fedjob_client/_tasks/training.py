@@ -23,6 +23,7 @@ from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import watching_globals
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.gpu_check import check_gpu_use
@@ -122,7 +123,7 @@ def _train(
             job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()
         ) as seen:
             update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
-        if privacy_source() is None:  # secret noise differs in each repetition
+        if privacy_source() is None and not nondeterminism.causes():  # otherwise each repetition differs
             job.watched = replace(seen, digest=update.digest)
         return update
     if settings.unit is PrivacyUnit.RECORD:

@@ -61,9 +61,7 @@ class LoneModels:
                 digest = metadata.get("job", "")
                 model = LoneModel(params=params, rounds=int(metadata["rounds"]))
         except (OSError, Refusal, KeyError, ValueError) as error:
-            raise DataError(
-                f"cannot read the model trained alone from {newest}: {error}; restore it, or delete its folder"
-            ) from error
+            raise DataError(f"cannot read the model trained alone from {newest}: {error}; restore it") from error
         is_of_other_job = self._job_digest is not None and digest != self._job_digest
         return None if is_of_other_job else model
 

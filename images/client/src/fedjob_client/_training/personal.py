@@ -47,7 +47,7 @@ class Folder(Store):
             arrays, _metadata = decode(file.read_bytes())
             return dict(arrays)
         except (OSError, Refusal) as error:
-            raise DataError(f"cannot read personal layers from {file}: {error}; delete it to reset them") from error
+            raise DataError(f"cannot read personal layers from {file}: {error}; restore the file") from error
 
     @override
     def __setitem__(self, number: int, values: Params) -> None:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_client._federation.approval.desk import KEPT_STATES, Desk
+from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.jobs import SiteJobs
 from fedjob_client._federation.key_lists import INVITED_FILE, keep_invited
 from fedjob_client._federation.members import MANDATE_FILE
@@ -13,7 +13,6 @@ from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client._secure.job import party_of
-from fedjob_client._training.personal import forget_old_jobs
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._federation.jobs import JobState
@@ -212,19 +211,17 @@ def test_a_job_cannot_take_the_results_folder_of_another(site):
     assert "files of the job 12345678-a" in site.announce(an_analysis(job_uid="12345678-b", job_name="Risk"))
 
 
-def test_only_the_states_of_old_ended_jobs_are_deleted(site):
+def test_the_states_of_ended_jobs_stay(site):
     site.edit(approval="Policy")
-    (results := site.path / "results" / "client-study-1").mkdir(parents=True)
-    jobs = [an_analysis(job_uid=f"job-{at}") for at in range(KEPT_STATES + 2)]
+    jobs = [an_analysis(job_uid=f"job-{at}") for at in range(6)]
     for job in jobs:
         site.announce(job)
         site.start()
         (site.path / state_name(job.config) / "client-0").mkdir(parents=True)
-        (site.path / job.config.job_uid / "client-0").mkdir(parents=True)  # of a member outside the federation
-        site.announce(job, state="Paused" if job is jobs[0] else "Complete")
-    forget_old_jobs(site.path)
-    assert [job for job in jobs if not (site.path / state_name(job.config)).exists()] == [jobs[1]]
-    assert results.exists()
+        (site.mandate.folder / MANDATE_FILE).write_text(site.mandate.model_dump_json(by_alias=True))
+        site.announce(job, state="Complete")
+        SiteJobs(site.folder, Desk(site.folder)).tidy([site.notice], [])
+    assert all((site.path / state_name(job.config) / "client-0").exists() for job in jobs)
 
 
 @pytest.mark.parametrize("key", ["ignore", "columns"])
@@ -251,9 +248,9 @@ def test_a_job_that_continues_a_failed_one_finds_its_last_update(site):
         SiteJobs(site.folder, Desk(site.folder)).tidy([ended], [])
 
     party_folder("first").keep_update(sealed := an_input(0))
-    end(JobState.FAILED)
+    end(JobState.PAUSED)
     assert party_folder("second").update(sealed.context, None) is not None
-    end(JobState.COMPLETE)
+    end(JobState.FAILED)
     assert not [*site.path.rglob("party.update")]
 
 

@@ -9,7 +9,7 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after, judged
-from fedjob_operator._core.state.client_state import wants_state_claims
+from fedjob_operator._core.state.client_state import has_state_claims
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._report.assembly import report_of
@@ -94,7 +94,7 @@ def test_clients_get_the_setting_and_claims():
     assert client_config(job, role=PodRole.EVALUATOR, index=0).baseline is None
     plain = job_with(training={"localBaseline": False})
     assert "baseline" not in client_config(plain, role=PodRole.CLIENT, index=1).model_dump_json()
-    assert (wants_state_claims(job.spec), wants_state_claims(plain.spec)) == (True, False)
+    assert [has_state_claims(spec, spec.client_groups[0]) for spec in (job.spec, plain.spec)] == [True, False]
 
 
 def baseline(rounds=2, **differences):

@@ -36,6 +36,17 @@ def test_clients_and_evaluator_are_released_and_the_aggregator_serves_the_model(
     assert (job.status.aggregator.leader, job.status.aggregator.replicas) == ("job-aggregator-0-0", 1)
 
 
+@pytest.mark.parametrize("failed", [False, True])
+def test_the_parties_of_a_masked_job_delete_their_updates_before_their_pods_go(failed):
+    job = over(a_job().clients(3).having(privacy={"secureAggregation": {}}).committed(2), failed=failed)
+    what = AGGREGATOR.ready(0, 1, 2)
+    notices = decided(job, what, platform=CLUSTER).actions
+    assert [(type(action), action.notice.stays) for action in notices] == [(Dismiss, True)] * 3
+    told = what.with_observed(dismissed=frozenset(action.pod.incarnation for action in notices))
+    assert len(of_type(settled(job, told, platform=CLUSTER)[1], DeletePod)) == 3
+    assert of_type(settled(job, what, now=at(600), platform=CLUSTER)[1], DeletePod), "silent pods are not awaited"
+
+
 def test_a_member_may_fetch_the_final_model_until_the_deadline_of_a_round():
     job = TRAINED.having(clientGroups=[{"name": "sites", "external": {"minClients": 1}}]).policy(deadlineSeconds=5000)
     fetching = AGGREGATOR.configured(0)

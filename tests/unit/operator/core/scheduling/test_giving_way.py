@@ -7,7 +7,7 @@ import pytest
 
 from fedjob._results.remedies import remedy_for
 from fedjob_operator._api.giving_way import FailedTrials, GivingWay, Trial, TrialRole
-from fedjob_operator._api.status import JobWarning, SecureSum, Startup
+from fedjob_operator._api.status import SecureSum, Startup
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._core.scheduling.giving_way import first_offer
 from fedjob_operator._core.scheduling.pods import QUEUE_LABEL
@@ -17,17 +17,14 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.round_states import RoundState
-from fedjob_protocol.aggregator_api import Notice
 from tests.support.builders import (
     CLUSTER,
     UID,
     a_job,
     at,
-    contribution,
     decided,
     digest_of,
     of_type,
-    record,
     seen,
     settled,
 )
@@ -146,38 +143,20 @@ def test_queued_jobs_are_left_to_kueue():
     assert described(STARTED, gated) is None
 
 
-def warned(job, notice):
-    return job.with_status(warnings=(JobWarning(reason=notice.value, round=1, message="state"),))
-
-
 OWN_CODE = STARTED.clients(3, gpus=1, trainer="mine:Net")
-KEPT = {"clientState": {"persistent": True}}
 SCAFFOLD = STARTED.having(strategy={"name": "Scaffold"})
 SEAL = SecureSum(purpose=Purpose.UPDATE, round=3, clients=(0, 1, 2), seal=digest_of("seal"))
 STATES = {
-    "announced": (warned(OWN_CODE, Notice.STATE_NOT_KEPT), 0),
-    "not storable": (warned(OWN_CODE.having(**KEPT), Notice.STATE_NOT_STORABLE), 0),
-    "none announced": (OWN_CODE, 2),
-    "declared": (STARTED.clients(3, gpus=1, stateless=False), 0),
-    "of the strategy, on claims": (SCAFFOLD, 2),
-    "of the strategy, in the pod": (SCAFFOLD.having(clientState={"persistent": False}), 0),
-    "sealed": (STARTED.having(**KEPT).with_status(secure_sum=SEAL), 0),
+    "of own code": (OWN_CODE, 2),
+    "of the strategy": (SCAFFOLD, 2),
+    "sealed": (STARTED.with_status(secure_sum=SEAL), 0),
     "sealed in an earlier round": (STARTED.with_status(secure_sum=SEAL.model_copy(update={"round": 2})), 2),
 }
 
 
 @pytest.mark.parametrize(("job", "spare"), STATES.values(), ids=STATES)
-def test_the_only_copy_of_a_state_is_not_offered(job, spare):
+def test_pods_are_offered_whatever_their_state_unless_a_sum_is_sealed(job, spare):
     assert described(job, short()).shortage.spare == spare
-
-
-def test_state_counts_before_its_round_is_in_the_status():
-    first_round = short(seen().aggregator(committed=0).round(1))
-    assert described(OWN_CODE.in_round(1, 0, 1, 2), first_round).shortage.spare == 0
-    announcing = contribution(0).model_copy(update={"notices": (Notice.STATE_NOT_KEPT,)})
-    done = record(3, contributors=[announcing], expects_evaluation=True)
-    evaluating = short(OPEN.round(3, RoundState.COMMITTED, record=done))
-    assert described(OWN_CODE.evaluated(), evaluating).shortage.spare == 0
 
 
 # Trials
@@ -211,8 +190,8 @@ def test_giving_way_is_stored_before_all_pods_with_gpus_are_deleted():
     assert remedy_for(job, job.status.reason, job.status.message, "job").startswith("Nothing to do")
 
 
-def test_a_job_with_the_only_copy_withdraws_its_pending_pods_and_keeps_its_attempt():
-    job, decision = giving(warned(OWN_CODE, Notice.STATE_NOT_KEPT), short())
+def test_a_job_with_a_sealed_sum_withdraws_its_pending_pods_and_keeps_its_attempt():
+    job, decision = giving(STARTED.with_status(secure_sum=SEAL), short())
     assert indices(decision, DeletePod) == [2]
     job, decision = settled(job, holding(OPEN, 0, 1), now=at(40), platform=CLUSTER)
     assert (indices(decision, CreatePod), indices(decision, DeletePod)) == ([2], [])

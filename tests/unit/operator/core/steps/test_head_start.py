@@ -61,7 +61,7 @@ def test_the_first_evaluation_may_fail_the_job_so_no_budget_is_spent_before_it()
 
 
 def test_a_client_that_cannot_undo_a_training_waits_if_the_round_may_be_repeated():
-    warnings = (JobWarning(reason="StateNotStorable", round=1, message="a lock"),)
+    warnings = (JobWarning(reason="ScheduleNotKept", round=1, message="a schedule"),)
     assert openings(JOB, warnings=warnings)
     assert openings(JOB.objective(), warnings=warnings) == []
 
