@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from fedjob_operator._api.migration import as_begun
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import RECORD_ANNOTATION, record_of
@@ -52,3 +53,23 @@ def test_the_same_manifest_continues_a_claim_with_the_former_default(release):
 
     assert "maxWeightRatio" in problem if release else problem is None
     assert record_of(claim).continuing(job.spec).strategy.max_weight_ratio == (None if release else 10)
+
+
+FORMER = {"optimizer": {"name": "SGD"}, "batchSize": 32, "learningRate": 0.1}
+PRETRAINED = {"name": "text-classifier", "parameters": {"base": "base"}}
+
+
+@pytest.mark.parametrize(
+    ("model", "training"),
+    [({"name": "mlp"}, {"optimizer": {"name": "Adam"}}), ({"name": "linear"}, {}), (PRETRAINED, {})],
+)
+def test_a_manifest_resumes_with_the_former_rate_and_optimizer(model, training):
+    begun = a_job().having(model=model, training=FORMER | training, **LIMITED).build().spec
+    today = a_job().having(model=model, training=training).build().spec
+    assert today.training != begun.training
+    assert dump(as_begun(today, begun)) == dump(begun)
+
+
+def test_a_rate_that_the_user_has_changed_is_not_taken_for_a_default():
+    begun, edited = (a_job().having(training={"learningRate": rate}).build().spec for rate in (0.1, 0.03))
+    assert as_begun(edited, begun).training.learning_rate == 0.03

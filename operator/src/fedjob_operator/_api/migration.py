@@ -4,18 +4,23 @@ Its stored spec has all of them. But its manifest, and the resource on a cluster
 has changed since. Such a job has no ``status.acceptedBy``.
 """
 
+from copy import deepcopy
 from functools import reduce
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document, as_object, dump
+from fedjob_protocol.training import Optimizer
 
-_DEFAULTS: Final[dict[str, tuple[object, object]]] = {
-    "strategy.maxWeightRatio": (10.0, None),
-    "model.initFrom.federatedJob.checkpoint": ("Final", "Best"),
+_FORMER_DEFAULTS: Final[Document] = {
+    "model.initFrom.federatedJob.checkpoint": "Final",
+    "strategy.maxWeightRatio": 10.0,
+    "training.optimizer": dump(Optimizer(name="SGD")),
+    "training.batchSize": 32,
+    "training.learningRate": 0.1,
+    "training.learningRateSchedule": None,
 }
-"""The default of 0.5 and today's, for each field in which they differ."""
 
 
 def migrate(stored: FederatedJobSpec) -> FederatedJobSpec:
@@ -26,15 +31,25 @@ def migrate(stored: FederatedJobSpec) -> FederatedJobSpec:
 
 
 def as_begun(spec: FederatedJobSpec, stored: FederatedJobSpec) -> FederatedJobSpec:
-    """Return a spec with the stored values, wherever the two differ only by a changed default."""
-    document = dump(spec)
+    """Return a spec with the former defaults, wherever it has today's and the stored spec has those."""
+    document = dump(spec if stored.strategy.max_weight_ratio else migrate(spec))
     begun = dump(stored)
-    for path, defaults in _DEFAULTS.items():
+    edited = dump(spec)
+    for path, former in _FORMER_DEFAULTS.items():
         *sections, name = path.split(".")
-        section, before = (reduce(_section, sections, whole) for whole in (document, begun))
-        if before and section.get(name) in defaults and before.get(name) in defaults:
-            section[name] = before.get(name)
+        before, now = (reduce(_section, sections, whole) for whole in (begun, edited))
+        if before and before.get(name) == former != now.get(name) and now.get(name) == _default(edited, path):
+            reduce(_section, sections, document)[name] = former
     return FederatedJobSpec.model_validate(document)
+
+
+def _default(spec: Document, path: str) -> object:
+    """Return the value that a field gets today if a spec leaves it out."""
+    *sections, name = path.split(".")
+    without = deepcopy(spec)
+    reduce(_section, sections, without).pop(name, None)
+    without["training"].pop("learningRate", None)  # only a default rate has a default schedule
+    return reduce(_section, sections, dump(FederatedJobSpec.model_validate(without))).get(name)
 
 
 def _section(document: Document, name: str) -> Document:

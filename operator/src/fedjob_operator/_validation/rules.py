@@ -29,6 +29,7 @@ from fedjob_operator._validation.group_training import group_training_problems
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
 from fedjob_operator._validation.parameters import builtin_problems, training_problems
+from fedjob_operator._validation.scripts import evaluator_problems
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_operator._validation.results import ignored_results_fields, results_problems
 from fedjob_operator._validation.scripts import script_problems
@@ -55,6 +56,7 @@ def unsupported_on_cluster(spec: FederatedJobSpec) -> list[Problem]:
         *(Problem("spec.commonMetadata", message) for message in refused_keys(spec.common_metadata)),
         *unapprovable(spec, on_cluster=True),
         *same_rows_problems(spec, has_pods=True),
+        *evaluator_problems(spec),
     ]
     if not any(group.image for group in spec.client_groups):
         problems += builtin_problems(spec)

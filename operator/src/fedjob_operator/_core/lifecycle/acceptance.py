@@ -45,7 +45,6 @@ from fedjob_operator._validation.federation import unapprovable
 from fedjob_operator._validation.parameters import training_problems
 from fedjob_operator._validation.privacy import dropped_privacy, privacy_problems
 from fedjob_operator._validation.rules import unsupported_on_cluster
-from fedjob_operator._validation.scripts import evaluator_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -251,7 +250,7 @@ def _spec_problems(context: Context) -> list[Problem]:
     if problems := [*_dropped_privacy(context), *spec_problems(spec)]:
         return problems
     if context.platform.has_containers:
-        return [*unsupported_on_cluster(spec), *evaluator_problems(spec)]
+        return unsupported_on_cluster(spec)
     if needs_hub(context.job):  # `fedjob run` has checked the other rules, but these need the list of sites
         problems = [*table_problems(spec), *unapprovable(spec, on_cluster=False)]
     return [*problems, *training_problems(spec), *privacy_problems(spec)]
