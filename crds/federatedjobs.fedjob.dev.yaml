@@ -42,7 +42,8 @@ spec:
             type: object
             properties:
               rounds:
-                description: Number of rounds. May be changed until the job is complete, but not below the committed rounds.
+                description: Number of rounds. May be changed, but not below the committed rounds. A complete job goes on
+                  if it is raised.
                 type: integer
                 minimum: 1
                 maximum: 1000000
@@ -246,7 +247,8 @@ spec:
                 required:
                 - name
               training:
-                description: 'Local training of a client in one round. Immutable. Default: one epoch of SGD.'
+                description: 'Local training of a client in one round. Immutable. Default: one epoch, with the model''s optimizer
+                  and rate.'
                 type: object
                 properties:
                   epochs:
@@ -256,20 +258,20 @@ spec:
                     maximum: 1000000
                     default: 1
                   batchSize:
-                    description: Examples per step. Default 32.
+                    description: Examples per step. Default 32; 16 for text-classifier, and 4 for language-model.
                     type: integer
                     minimum: 1
                     maximum: 10000000
-                    default: 32
                   learningRate:
-                    description: Learning rate, more than 0. Default 0.1.
+                    description: 'Learning rate, more than 0. Default with SGD: 0.1, but 0.01 for linear and poisson. With
+                      other optimizers: 0.001, but 0.01 for regressions and softmax. For pretrained models: 0.00005 (language-model:
+                      0.00001, with lora: 0.0005, with SGD: 0.001), and the schedule Cosine.'
                     type: number
                     maximum: 1000000
                     minimum: 0
                     exclusiveMinimum: true
-                    default: 0.1
                   optimizer:
-                    description: The optimizer. Default SGD.
+                    description: The optimizer. Default SGD; Adam for pretrained models.
                     type: object
                     properties:
                       name:
@@ -289,17 +291,14 @@ spec:
                         additionalProperties:
                           type: number
                         default: {}
-                    default:
-                      name: SGD
-                      parameters: {}
                   parameters:
                     description: 'Parameters of your own trainer. Default: none.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                     default: {}
                   localSteps:
-                    description: 'Steps of the optimizer in one round, in place of epochs; the data are shuffled anew whenever
-                      they run out. Default: the number of steps follows from `epochs`.'
+                    description: 'Steps of the optimizer in one round, in place of epochs. The next round continues the pass
+                      over the data. Default: the number of steps follows from `epochs`.'
                     type: integer
                     minimum: 1
                     maximum: 1000000
@@ -337,7 +336,8 @@ spec:
                       The result differs only by rounding. Default false.
                     type: boolean
                   learningRateSchedule:
-                    description: 'Schedule of the learning rate over the rounds. Default: constant.'
+                    description: 'Schedule of the learning rate over the rounds. Default: constant; Cosine for a pretrained
+                      model without `learningRate`.'
                     type: object
                     properties:
                       name:
@@ -357,11 +357,6 @@ spec:
                     - name
                 default:
                   epochs: 1
-                  batchSize: 32
-                  learningRate: 0.1
-                  optimizer:
-                    name: SGD
-                    parameters: {}
                   parameters: {}
               strategy:
                 description: Aggregation of updates to the next model. Immutable. Default FedAvg.
@@ -806,7 +801,8 @@ spec:
                         ties clients to their pods.'
                       type: boolean
                     device:
-                      description: 'Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. Immutable.
+                      description: 'Device that the clients compute on: Auto (a GPU if there is one), CPU or GPU. In a pod
+                        with GPUs, Auto means GPU, and CPU is for fake ones. May be changed before round 1, or while suspended.
                         Default Auto.'
                       type: string
                       enum:
@@ -815,9 +811,9 @@ spec:
                       - GPU
                       default: Auto
                     gpus:
-                      description: 'GPUs of each pod, as a limit of nvidia.com/gpu. With the Helm chart''s `jobs.gpu.enabled`,
-                        they also select the image, the requests and the scratch space. In a federation: the GPUs at each
-                        site, which the sites approve. May be changed before round 1, or while suspended. Default 0.'
+                      description: 'GPUs of each pod, as a limit of nvidia.com/gpu. They also select the image, the requests
+                        and the scratch space. In a federation: the GPUs at each site, which the sites approve. May be changed
+                        before round 1, or while suspended. Default 0.'
                       type: integer
                       minimum: 0
                       maximum: 64
@@ -1046,10 +1042,6 @@ spec:
                     message: is less than replicas
                     reason: FieldValueInvalid
                     fieldPath: .maxReplicas
-                  - rule: self.device != 'CPU' || self.gpus == 0
-                    message: must be 0, as device is CPU
-                    reason: FieldValueInvalid
-                    fieldPath: .gpus
                   - rule: '!has(self.args) || (has(self.trainer) && !self.trainer.contains('':''))'
                     message: is only for a script; set trainer to one, such as train.py, or remove it
                     reason: FieldValueForbidden
@@ -1085,13 +1077,13 @@ spec:
                 - name
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer. May be changed; existing pods and PersistentVolumeClaims
-                  stay as they are. Default: clients get volumes only with secure aggregation, `model.exclude`, a script from
-                  Git, `training.localBaseline`, or a strategy with memory such as Scaffold.'
+                  stay as they are. Default: volumes as large as the aggregator''s, for a group with a `trainer` that is not
+                  `stateless`, and with secure aggregation, `model.exclude`, `training.localBaseline` or a strategy with memory.'
                 type: object
                 properties:
                   persistent:
-                    description: Give each client pod a PersistentVolumeClaim, which is deleted with the job. With false,
-                      state is lost with its pod. Default true.
+                    description: Give each client pod a PersistentVolumeClaim, which follows `aggregator.storage.retentionPolicy`.
+                      False declares that the clients keep nothing, and the job fails if they do. Default true.
                     type: boolean
                     default: true
                   size:
@@ -1110,7 +1102,8 @@ spec:
                     maxLength: 253
               code:
                 description: 'Files of your trainer, and the packages that it needs. May be corrected while the job is Pending,
-                  and code from Git until the job has `status.startTime`; then immutable. Default: trainers are in the images.'
+                  and code from Git until the job has `status.startTime`; later only after a failure. Default: trainers are
+                  in the images.'
                 type: object
                 properties:
                   git:
@@ -1227,6 +1220,18 @@ spec:
                   message: must be a relative path with slashes, and without a part ..
                   reason: FieldValueInvalid
                   fieldPath: .requirements
+              inputs:
+                description: 'Large files and folders that your code only reads, as paths or patterns from the manifest''s
+                  folder. In a local job, each process works in a copy of that folder, which gets links to these. On a cluster
+                  it has no effect and sends nothing: a pod finds such files in its image or on a volume. May be changed.
+                  Default: none.'
+                type: array
+                maxItems: 64
+                items:
+                  type: string
+                  minLength: 1
+                  maxLength: 1024
+                x-kubernetes-list-type: atomic
               objectStore:
                 description: 'Credentials for object stores. Immutable. Default: the pod''s credentials, such as its workload
                   identity.'
@@ -1486,8 +1491,8 @@ spec:
                         type: object
                         properties:
                           whenDeleted:
-                            description: Retain or Delete the volume when the job is deleted; before round 1 it is always
-                              deleted. Default Retain.
+                            description: Retain or Delete the volumes of aggregators and clients when the job is deleted;
+                              before round 1 they are always deleted. Default Retain.
                             type: string
                             enum:
                             - Retain
@@ -2212,6 +2217,199 @@ spec:
                     - observedAt
                 required:
                 - number
+              failedRound:
+                description: The round in which the job has failed. It is repeated if the job goes on.
+                type: object
+                properties:
+                  number:
+                    description: Number of the round.
+                    type: integer
+                    minimum: 0
+                    maximum: 1000000
+                  attempt:
+                    description: Number of the attempt. It increases when the aggregator restarts or new participants are
+                      selected.
+                    type: integer
+                    minimum: 1
+                    maximum: 9007199254740991
+                  resample:
+                    description: Number of earlier selections of participants for this round.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  repeats:
+                    description: Number of repetitions with the same participants because a trainer or its data failed.
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  state:
+                    description: Provisioning (participants are starting), Open (they train) or Evaluating.
+                    type: string
+                    enum:
+                    - Provisioning
+                    - Open
+                    - Evaluating
+                  selected:
+                    description: Indices of the participants, ascending.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
+                  bootId:
+                    description: Id of the aggregator's current process; after a restart, a new attempt begins.
+                    type: string
+                    maxLength: 1024
+                  startedAt:
+                    description: Start of this attempt.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  deadline:
+                    description: Deadline of this attempt; unset while participants are starting.
+                    type: string
+                    format: date-time
+                    maxLength: 64
+                  maxWeight:
+                    description: Maximum weight of an update in examples; unset if there is no limit.
+                    type: integer
+                    minimum: 1
+                    maximum: 9007199254740991
+                  guests:
+                    description: 'In stateless groups: the participants that train at another worker than their own.'
+                    type: array
+                    maxItems: 10000
+                    items:
+                      description: Participants that a worker trains for other workers of its group.
+                      type: object
+                      properties:
+                        worker:
+                          description: Index of the worker's first client.
+                          type: integer
+                          minimum: 0
+                          maximum: 9999
+                        clients:
+                          description: Indices of the participants, ascending.
+                          type: array
+                          maxItems: 10000
+                          items:
+                            type: integer
+                            minimum: 0
+                            maximum: 9999
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - worker
+                      - clients
+                    x-kubernetes-list-type: atomic
+                  wereSilent:
+                    description: Indices of the pods and external clients that have been silent during this round, ascending.
+                    type: array
+                    maxItems: 10000
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    x-kubernetes-list-type: atomic
+                  reported:
+                    description: Number of verified reports.
+                    type: integer
+                    minimum: 0
+                    maximum: 10000
+                  turns:
+                    description: 'With clientPods PerRound: the progress of the survey, or of the evaluation by clients.'
+                    type: object
+                    properties:
+                      pending:
+                        description: Number of clients that are taking their turn or waiting for it.
+                        type: integer
+                        minimum: 0
+                        maximum: 10000
+                      since:
+                        description: Time at which that number changed last. Time limits count from here at the earliest.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      skipped:
+                        description: Indices of the clients that did not start or answer in time, ascending.
+                        type: array
+                        maxItems: 10000
+                        items:
+                          type: integer
+                          minimum: 0
+                          maximum: 9999
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - since
+                  progress:
+                    description: Each client's device, step and loss, once the attempt has lasted 30 seconds.
+                    type: object
+                    properties:
+                      observedAt:
+                        description: Time of the figures. They are renewed at most every 30 seconds.
+                        type: string
+                        format: date-time
+                        maxLength: 64
+                      clients:
+                        description: The first 32 of them, by index. Of the clients that share a pod, only the one that is
+                          training.
+                        type: array
+                        maxItems: 32
+                        items:
+                          description: The training of one client. A figure is unset if the trainer, the site or the job's
+                            privacy does not tell it.
+                          type: object
+                          properties:
+                            client:
+                              description: Index of the client.
+                              type: integer
+                              minimum: 0
+                              maximum: 9999
+                            state:
+                              description: Fetching (the model), Training or Uploading.
+                              type: string
+                              maxLength: 1024
+                            device:
+                              description: cpu or gpu.
+                              type: string
+                              maxLength: 1024
+                            step:
+                              description: Steps of the optimizer in this round so far.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            steps:
+                              description: Planned steps of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            epoch:
+                              description: Finished epochs of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            epochs:
+                              description: Planned epochs of this round.
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                            loss:
+                              description: A recent training loss; unset also if it is not finite.
+                              type: number
+                          required:
+                          - client
+                          - state
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - observedAt
+                required:
+                - number
+              extendedAfter:
+                description: The round after which the job was last complete, if it has gone on since.
+                type: integer
+                minimum: 0
+                maximum: 1000000
               failedAttempts:
                 description: Failed attempts at the current round, which maxAttempts limits.
                 type: integer
@@ -2491,6 +2689,10 @@ spec:
                   - role
                   - indices
                 x-kubernetes-list-type: atomic
+              acceptedBy:
+                description: The release whose defaults the job has; absent for releases up to 0.5.
+                type: string
+                maxLength: 1024
               acceptedSpec:
                 description: 'On a cluster: the spec that the operator has accepted, with the allowed changes since then,
                   as JSON text. Pods, reports and model cards follow it; other edits of `spec` have no effect.'
@@ -3056,11 +3258,31 @@ spec:
                     description: Value of the objective's metric.
                     type: number
                   examples:
-                    description: 'With `model.exclude`: the examples behind the value. A round in which more clients evaluate
-                      replaces it.'
+                    description: The examples behind the value, if some clients may be missing. A round with more replaces
+                      this one.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  metrics:
+                    description: All metrics of the best model.
+                    type: array
+                    maxItems: 64
+                    items:
+                      description: One metric of a model.
+                      type: object
+                      properties:
+                        name:
+                          description: Name, such as accuracy.
+                          type: string
+                          minLength: 1
+                          maxLength: 64
+                        value:
+                          description: Value, which is finite.
+                          type: number
+                      required:
+                      - name
+                      - value
+                    x-kubernetes-list-type: atomic
                   digest:
                     description: Digest of its checkpoint.
                     type: string
@@ -3083,11 +3305,31 @@ spec:
                     description: Value of the objective's metric.
                     type: number
                   examples:
-                    description: 'With `model.exclude`: the examples behind the value. A round in which more clients evaluate
-                      replaces it.'
+                    description: The examples behind the value, if some clients may be missing. A round with more replaces
+                      this one.
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  metrics:
+                    description: All metrics of the best model.
+                    type: array
+                    maxItems: 64
+                    items:
+                      description: One metric of a model.
+                      type: object
+                      properties:
+                        name:
+                          description: Name, such as accuracy.
+                          type: string
+                          minLength: 1
+                          maxLength: 64
+                        value:
+                          description: Value, which is finite.
+                          type: number
+                      required:
+                      - name
+                      - value
+                    x-kubernetes-list-type: atomic
                   digest:
                     description: Digest of its checkpoint.
                     type: string
@@ -3338,6 +3580,11 @@ spec:
                 - uid
                 - round
                 - digest
+              initialDigest:
+                description: 'With `model.initFrom`: the digest of round 0, which enters the seeds of all rounds.'
+                type: string
+                pattern: ^sha256:[0-9a-f]{64}$
+                maxLength: 71
               survey:
                 description: The survey, in which the sites summarise their tables, images or texts before round 1; unset
                   for other data.
@@ -3578,10 +3825,6 @@ spec:
                 required:
                 - purpose
                 - round
-              keepsSealedUpdates:
-                description: 'With secure aggregation: true if clients get PersistentVolumeClaims unless `spec.clientState`
-                  says otherwise. Fixed when the job is accepted, so that a new operator adds no claims to a running job.'
-                type: boolean
               privacy:
                 description: The budget of differential privacy; unset without it.
                 type: object
@@ -3771,8 +4014,11 @@ spec:
                     type: string
                     maxLength: 1024
                   clientGpu:
-                    description: Default image of the clients with GPUs. If it is absent, `gpus` changes neither images nor
-                      requests.
+                    description: Default image of the clients with GPUs.
+                    type: string
+                    maxLength: 1024
+                  clientFakeGpu:
+                    description: Default image of the clients that need PyTorch, if all pods with GPUs have device CPU.
                     type: string
                     maxLength: 1024
                   aggregator:
@@ -3783,6 +4029,20 @@ spec:
                     description: Image of the containers that fetch the code.
                     type: string
                     maxLength: 1024
+                  protocol:
+                    description: The protocol that these images speak. An operator with another one replaces them, and the
+                      job's pods.
+                    type: integer
+                    minimum: 1
+                    maximum: 9007199254740991
+                  earlier:
+                    description: The images that the job had before such upgrades.
+                    type: array
+                    maxItems: 64
+                    items:
+                      type: string
+                      maxLength: 1024
+                    x-kubernetes-list-type: atomic
               code:
                 description: 'With `code.git` or `code.requirements`: whether the code is prepared, and the lock of its packages.'
                 type: object
@@ -3917,100 +4177,102 @@ spec:
           reason: FieldValueInvalid
           fieldPath: .metadata.name
         - rule: '[self.?spec.?seed] == [oldSelf.?spec.?seed] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.seed
         - rule: '[self.?spec.?model] == [oldSelf.?spec.?model] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.model
         - rule: '[self.?spec.?data] == [oldSelf.?spec.?data] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.data
         - rule: '[self.?spec.?training] == [oldSelf.?spec.?training] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.training
         - rule: '[self.?spec.?strategy] == [oldSelf.?spec.?strategy] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.strategy
         - rule: '[self.?spec.?roundPolicy.?clientsPerRound] == [oldSelf.?spec.?roundPolicy.?clientsPerRound] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.clientsPerRound
         - rule: '[self.?spec.?roundPolicy.?overSelect] == [oldSelf.?spec.?roundPolicy.?overSelect] || !has(self.status) ||
-            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.overSelect
         - rule: '[self.?spec.?roundPolicy.?minReports] == [oldSelf.?spec.?roundPolicy.?minReports] || !has(self.status) ||
-            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.minReports
         - rule: '[self.?spec.?roundPolicy.?maxAttempts] == [oldSelf.?spec.?roundPolicy.?maxAttempts] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.maxAttempts
         - rule: '[self.?spec.?roundPolicy.?onQuorumLoss] == [oldSelf.?spec.?roundPolicy.?onQuorumLoss] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.onQuorumLoss
         - rule: '[self.?spec.?roundPolicy.?onSilence] == [oldSelf.?spec.?roundPolicy.?onSilence] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.roundPolicy.onSilence
         - rule: '[self.?spec.?minClients] == [oldSelf.?spec.?minClients] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.minClients
         - rule: '[self.?spec.?joinWaitSeconds] == [oldSelf.?spec.?joinWaitSeconds] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.joinWaitSeconds
         - rule: '[self.?spec.?lateJoiners] == [oldSelf.?spec.?lateJoiners] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.lateJoiners
         - rule: '[self.?spec.?clientPods] == [oldSelf.?spec.?clientPods] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.clientPods
-        - rule: '!has(self.status) || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))
-            || !has(oldSelf.status) || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
+        - rule: '!has(self.status) || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)) || !has(oldSelf.status)
+            || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
             g.?name)) && (self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas))
             && (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) &&
-            (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image))
             && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) && (self.spec.clientGroups.map(g,
             g.?args) == oldSelf.spec.clientGroups.map(g, g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses)
             == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g,
             g.?training)) && (self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless))
-            && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
-            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device))
+            && (oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
             && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) && (self.spec.clientGroups.map(g,
             g.?data) == oldSelf.spec.clientGroups.map(g, g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
             == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
-            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1
+            && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template))
             && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
             && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
@@ -4021,131 +4283,130 @@ spec:
             && (self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
             || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
             <= e.count))))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+          message: cannot be changed once the job is accepted; create a new job
           messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g, g.?name)) ? ''the
-            names and the order of the groups cannot be changed once the job is accepted or has ended; create a new job''
-            : !(self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) ? ''maxReplicas
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be
-            changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
-            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            names and the order of the groups cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g,
+            g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) ? ''maxReplicas of a group cannot be changed
+            once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
+            g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be changed once the job is accepted; create a new job''
+            : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image))
-            ? ''image of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
-            g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer of a group cannot be changed once the
-            job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
-            g.?args)) ? ''args of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses of a group
-            cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?training) == oldSelf.spec.clientGroups.map(g, g.?training)) ? ''training of a group cannot be changed once
-            the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g,
-            g.?stateless)) ? ''stateless of a group cannot be changed once the job is accepted or has ended; create a new
-            job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
-            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            ? ''image of a group cannot be changed unless the job is suspended, is finished, or has not opened round 1'' :
+            !(self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer of a
+            group cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?args)
+            == oldSelf.spec.clientGroups.map(g, g.?args)) ? ''args of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot be changed once the job is accepted; create a new
+            job'' : !(self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g, g.?training)) ? ''training
+            of a group cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?stateless)
+            == oldSelf.spec.clientGroups.map(g, g.?stateless)) ? ''stateless of a group cannot be changed once the job is
+            accepted; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' ||
+            self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning'')) || self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) ? ''device of a group cannot be changed unless the
+            job is suspended, is finished, or has not opened round 1'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1
+            && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus))
-            ? ''gpus of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
-            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed
-            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
-            g.?data)) ? ''data of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
-            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            ? ''gpus of a group cannot be changed unless the job is suspended, is finished, or has not opened round 1'' :
+            !(self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit
+            of a group cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?data)
+            == oldSelf.spec.clientGroups.map(g, g.?data)) ? ''data of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
+            g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group cannot be changed once the job is accepted; create
+            a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template))
-            ? ''template of a group cannot be changed unless the job is suspended, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) ? ''external.minClients
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            ? ''template of a group cannot be changed unless the job is suspended, is finished, or has not opened round 1''
+            : !(self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients))
+            ? ''external.minClients of a group cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation
-            of a group cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project)) ? ''external.project of a group
-            cannot be changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
-            g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) ? ''external.members cannot be changed
-            in a federation, whose sites approve the list; start a new job'' : !(self.spec.clientGroups.map(g, g.?replicas)
-            == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout) || self.spec.clientGroups.all(g,
-            !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas <= e.count))) ? ''replicas of a
-            group are more than its maxReplicas, or more than its initial replicas'' : ''cannot be changed once the job is
-            accepted or has ended; create a new job'''
+            of a group cannot be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?federation)) ? ''external.federation of a group cannot be changed
+            once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?project)) ? ''external.project of a group cannot be changed once the job is accepted; create a new
+            job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','') :
+            '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
+            : '''')) ? ''external.members cannot be changed in a federation, whose sites approve the list; start a new job''
+            : !(self.spec.clientGroups.map(g, g.?replicas) == oldSelf.spec.clientGroups.map(g, g.?replicas) || !has(self.status.layout)
+            || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e, e.group != g.name || g.replicas
+            <= e.count))) ? ''replicas of a group are more than its maxReplicas, or more than its initial replicas'' : ''cannot
+            be changed once the job is accepted; create a new job'''
           reason: FieldValueForbidden
           fieldPath: .spec.clientGroups
         - rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || (self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue()
-            && !has(self.status.startTime) && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job (code from Git can be corrected
-            until the job has started)
+            == 0 && !has(self.status.volume)) || (self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue() &&
+            ((!has(self.status.startTime) && !has(self.status.volume)) || (has(self.status.code) && !self.status.code.?isPrepared.orValue(false))))
+            || (has(self.spec.code) && has(oldSelf.spec.code) && self.status.?phase.orValue('''') == ''Failed'')'
+          message: cannot be changed once the job is accepted; create a new job (the code of a failed job can be corrected,
+            and code from Git until the job has started)
           reason: FieldValueForbidden
           fieldPath: .spec.code
         - rule: '[self.?spec.?objectStore] == [oldSelf.?spec.?objectStore] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.objectStore
         - rule: '[self.?spec.?privacy] == [oldSelf.?spec.?privacy] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.privacy
         - rule: '[self.?spec.?aggregator.?replicas] == [oldSelf.?spec.?aggregator.?replicas] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.aggregator.replicas
         - rule: '[self.?spec.?aggregator.?replication] == [oldSelf.?spec.?aggregator.?replication] || !has(self.status) ||
-            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.aggregator.replication
         - rule: '[self.?spec.?aggregator.?storage] == [oldSelf.?spec.?aggregator.?storage] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.aggregator.storage
         - rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
-            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
-            == ''Provisioning''))'
-          message: cannot be changed unless the job is suspended, or has not opened round 1
+            == 0 && !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, is finished, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.aggregator.template
         - rule: '[self.?spec.?evaluation.?periodRounds] == [oldSelf.?spec.?evaluation.?periodRounds] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.periodRounds
         - rule: '[self.?spec.?evaluation.?modes] == [oldSelf.?spec.?evaluation.?modes] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.modes
         - rule: '[self.?spec.?evaluation.?data] == [oldSelf.?spec.?evaluation.?data] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.data
         - rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
-            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
-            == ''Provisioning''))'
-          message: cannot be changed unless the job is suspended, or has not opened round 1
+            == 0 && !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, is finished, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.gpus
         - rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0) <
-            1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
-            == ''Provisioning''))'
-          message: cannot be changed unless the job is suspended, or has not opened round 1
+            == 0 && !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+          message: cannot be changed unless the job is suspended, is finished, or has not opened round 1
           reason: FieldValueForbidden
           fieldPath: .spec.evaluation.template
         - rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status) || (self.status.?layout.orValue([]).size()
-            == 0 && !has(self.status.volume) && !has(self.status.completionTime))'
-          message: cannot be changed once the job is accepted or has ended; create a new job
+            == 0 && !has(self.status.volume))'
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           fieldPath: .spec.objective
         - rule: '[self.?spec.?managedBy] == [oldSelf.?spec.?managedBy]'
@@ -4156,9 +4417,9 @@ spec:
           message: is less than the number of committed rounds
           reason: FieldValueInvalid
           fieldPath: .spec.rounds
-        - rule: self.spec.rounds <= oldSelf.spec.rounds || !(has(self.status) && has(self.status.conditions) && self.status.conditions.exists(c,
-            c.type == 'Complete' && c.status == 'True'))
-          message: 'cannot be raised: the job is complete'
+        - rule: self.spec.rounds <= oldSelf.spec.rounds || !(self.?status.?privacy.?isExhausted.orValue(false) || self.?status.?reason.orValue('')
+            in ['Converged', 'SealBroken'])
+          message: 'cannot be raised: the job has converged, has spent its privacy budget, or has a broken seal'
           reason: FieldValueForbidden
           fieldPath: .spec.rounds
     subresources:
@@ -4179,7 +4440,7 @@ spec:
     - name: METRIC
       type: string
       jsonPath: .status.summary.metric
-      description: The metric of the newest evaluated model.
+      description: The metric of the newest evaluation, and at the end of the result.
     - name: AGE
       type: date
       jsonPath: .metadata.creationTimestamp

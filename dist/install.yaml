@@ -98,7 +98,7 @@ spec:
       jsonPath: .status.summary.clients
       name: CLIENTS
       type: string
-    - description: The metric of the newest evaluated model.
+    - description: The metric of the newest evaluation, and at the end of the result.
       jsonPath: .status.summary.metric
       name: METRIC
       type: string
@@ -123,6 +123,10 @@ spec:
     - description: The sites that do not train, and what each waits for.
       jsonPath: .status.summary.waiting
       name: WAITING
+      type: string
+    - description: The names of the job's warnings.
+      jsonPath: .status.summary.warnings
+      name: WARNINGS
       type: string
     name: v1alpha1
     schema:
@@ -223,9 +227,9 @@ spec:
                         properties:
                           whenDeleted:
                             default: Retain
-                            description: Retain or Delete the volume when the job
-                              is deleted; before round 1 it is always deleted. Default
-                              Retain.
+                            description: Retain or Delete the volumes of aggregators
+                              and clients when the job is deleted; before round 1
+                              they are always deleted. Default Retain.
                             enum:
                             - Retain
                             - Delete
@@ -354,8 +358,9 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                         partition:
-                          description: 'Partition of the data among the clients. Default:
-                            each client trains on all the data it finds.'
+                          description: 'Partition of the data among the clients. Required
+                            if several clients read the same data. Default: each client
+                            trains on all its data.'
                           properties:
                             alpha:
                               description: 'Concentration of the Dirichlet distribution,
@@ -413,7 +418,9 @@ spec:
                     device:
                       default: Auto
                       description: 'Device that the clients compute on: Auto (a GPU
-                        if there is one), CPU or GPU. Immutable. Default Auto.'
+                        if there is one), CPU or GPU. In a pod with GPUs, Auto means
+                        GPU, and CPU is for fake ones. May be changed before round
+                        1, or while suspended. Default Auto.'
                       enum:
                       - Auto
                       - CPU
@@ -504,10 +511,10 @@ spec:
                     gpus:
                       default: 0
                       description: 'GPUs of each pod, as a limit of nvidia.com/gpu.
-                        With the Helm chart''s `jobs.gpu.enabled`, they also select
-                        the image, the requests and the scratch space. In a federation:
-                        the GPUs at each site, which the sites approve. May be changed
-                        before round 1, or while suspended. Default 0.'
+                        They also select the image, the requests and the scratch space.
+                        In a federation: the GPUs at each site, which the sites approve.
+                        May be changed before round 1, or while suspended. Default
+                        0.'
                       maximum: 64
                       minimum: 0
                       type: integer
@@ -654,10 +661,6 @@ spec:
                     reason: FieldValueInvalid
                     rule: has(self.external) || !has(self.replicas) || !has(self.maxReplicas)
                       || self.replicas <= self.maxReplicas
-                  - fieldPath: .gpus
-                    message: must be 0, as device is CPU
-                    reason: FieldValueInvalid
-                    rule: self.device != 'CPU' || self.gpus == 0
                   - fieldPath: .args
                     message: is only for a script; set trainer to one, such as train.py,
                       or remove it
@@ -715,15 +718,17 @@ spec:
               clientState:
                 description: 'Volumes for the state of clients, such as an optimizer.
                   May be changed; existing pods and PersistentVolumeClaims stay as
-                  they are. Default: clients get volumes only with secure aggregation,
-                  `model.exclude`, a script from Git, `training.localBaseline`, or
-                  a strategy with memory such as Scaffold.'
+                  they are. Default: volumes as large as the aggregator''s, for a
+                  group with a `trainer` that is not `stateless`, and with secure
+                  aggregation, `model.exclude`, `training.localBaseline` or a strategy
+                  with memory.'
                 properties:
                   persistent:
                     default: true
                     description: Give each client pod a PersistentVolumeClaim, which
-                      is deleted with the job. With false, state is lost with its
-                      pod. Default true.
+                      follows `aggregator.storage.retentionPolicy`. False declares
+                      that the clients keep nothing, and the job fails if they do.
+                      Default true.
                     type: boolean
                   size:
                     default: 1Gi
@@ -744,8 +749,8 @@ spec:
               code:
                 description: 'Files of your trainer, and the packages that it needs.
                   May be corrected while the job is Pending, and code from Git until
-                  the job has `status.startTime`; then immutable. Default: trainers
-                  are in the images.'
+                  the job has `status.startTime`; later only after a failure. Default:
+                  trainers are in the images.'
                 properties:
                   configMap:
                     description: 'ConfigMap with the files as an archive, under the
@@ -939,8 +944,9 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   partition:
-                    description: 'Partition of the data among the clients. Default:
-                      each client trains on all the data it finds.'
+                    description: 'Partition of the data among the clients. Required
+                      if several clients read the same data. Default: each client
+                      trains on all its data.'
                     properties:
                       alpha:
                         description: 'Concentration of the Dirichlet distribution,
@@ -1046,8 +1052,9 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       partition:
-                        description: 'Partition of the data among the clients. Default:
-                          each client trains on all the data it finds.'
+                        description: 'Partition of the data among the clients. Required
+                          if several clients read the same data. Default: each client
+                          trains on all its data.'
                         properties:
                           alpha:
                             description: 'Concentration of the Dirichlet distribution,
@@ -1160,6 +1167,19 @@ spec:
                   reason: FieldValueInvalid
                   rule: self.modes.all(mode, self.modes.exists_one(other, other ==
                     mode))
+              inputs:
+                description: 'Large files and folders that your code only reads, as
+                  paths or patterns from the manifest''s folder. In a local job, each
+                  process works in a copy of that folder, which gets links to these.
+                  On a cluster it has no effect and sends nothing: a pod finds such
+                  files in its image or on a volume. May be changed. Default: none.'
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               joinWaitSeconds:
                 default: 60
                 description: How long the job waits for further clients before it
@@ -1232,9 +1252,10 @@ spec:
                         description: A checkpoint of another FederatedJob.
                         properties:
                           checkpoint:
-                            default: Final
-                            description: 'The checkpoint: Best (by its objective),
-                              Final (the newest) or Round. Default Final.'
+                            default: Best
+                            description: 'The checkpoint: Best (that job''s result:
+                              the best by its objective, or without one the newest),
+                              Final (the newest) or Round. Default Best.'
                             enum:
                             - Best
                             - Final
@@ -1327,8 +1348,8 @@ spec:
                 type: object
               objective:
                 description: 'The metric to optimize. It determines the best model,
-                  from which training restarts once if it diverges. Immutable. Default:
-                  the newest model counts, and divergence is not detected.'
+                  which is the job''s result, and from which training restarts once
+                  if it diverges. Immutable. Default: the result is the newest model.'
                 properties:
                   metric:
                     description: Name of a metric of the evaluation, such as accuracy
@@ -1614,8 +1635,8 @@ spec:
                     x-kubernetes-int-or-string: true
                 type: object
               rounds:
-                description: Number of rounds. May be changed until the job is complete,
-                  but not below the committed rounds.
+                description: Number of rounds. May be changed, but not below the committed
+                  rounds. A complete job goes on if it is raised.
                 maximum: 1000000
                 minimum: 1
                 type: integer
@@ -1975,19 +1996,14 @@ spec:
                 type: boolean
               training:
                 default:
-                  batchSize: 32
                   epochs: 1
-                  learningRate: 0.1
-                  optimizer:
-                    name: SGD
-                    parameters: {}
                   parameters: {}
                 description: 'Local training of a client in one round. Immutable.
-                  Default: one epoch of SGD.'
+                  Default: one epoch, with the model''s optimizer and rate.'
                 properties:
                   batchSize:
-                    default: 32
-                    description: Examples per step. Default 32.
+                    description: Examples per step. Default 32; 16 for text-classifier,
+                      and 4 for language-model.
                     maximum: 10000000
                     minimum: 1
                     type: integer
@@ -2005,15 +2021,18 @@ spec:
                     minimum: 1
                     type: integer
                   learningRate:
-                    default: 0.1
-                    description: Learning rate, more than 0. Default 0.1.
+                    description: 'Learning rate, more than 0. Default with SGD: 0.1,
+                      but 0.01 for linear and poisson. With other optimizers: 0.001,
+                      but 0.01 for regressions and softmax. For pretrained models:
+                      0.00005 (language-model: 0.00001, with lora: 0.0005, with SGD:
+                      0.001), and the schedule Cosine.'
                     exclusiveMinimum: true
                     maximum: 1000000
                     minimum: 0
                     type: number
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default:
-                      constant.'
+                      constant; Cosine for a pretrained model without `learningRate`.'
                     properties:
                       name:
                         description: Constant, Step (times gamma after every everyRounds
@@ -2040,7 +2059,7 @@ spec:
                     type: boolean
                   localSteps:
                     description: 'Steps of the optimizer in one round, in place of
-                      epochs; the data are shuffled anew whenever they run out. Default:
+                      epochs. The next round continues the pass over the data. Default:
                       the number of steps follows from `epochs`.'
                     maximum: 1000000
                     minimum: 1
@@ -2060,10 +2079,7 @@ spec:
                     - Float16
                     type: string
                   optimizer:
-                    default:
-                      name: SGD
-                      parameters: {}
-                    description: The optimizer. Default SGD.
+                    description: The optimizer. Default SGD; Adam for pretrained models.
                     properties:
                       name:
                         default: SGD
@@ -2127,9 +2143,46 @@ spec:
                 and clientPods PerRound do not tell; use spec.strategy.maxExamples
               optionalOldSelf: true
               reason: FieldValueForbidden
-              rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting
-                != 'Examples' || self.clientPods != 'PerRound' && !self.clientGroups.exists(g,
-                (has(g.trainer) && !g.trainer.contains(':')))
+              rule: '!has(self.strategy.maxWeightRatio) || self.strategy.weighting
+                != ''Examples'' || self.clientPods != ''PerRound'' && !self.clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains('':''))) || oldSelf.hasValue()
+                && !(!has(oldSelf.value().strategy.maxWeightRatio) || oldSelf.value().strategy.weighting
+                != ''Examples'' || oldSelf.value().clientPods != ''PerRound'' && !oldSelf.value().clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains('':''))))'
+            - fieldPath: .evaluation.modes
+              message: the evaluator lacks the personal layers of model.exclude; set
+                it to [Clients]
+              optionalOldSelf: true
+              reason: FieldValueInvalid
+              rule: self.model.exclude.size() == 0 || self.evaluation.modes.size()
+                < 2 && !(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)
+                || oldSelf.hasValue() && !(oldSelf.value().model.exclude.size() ==
+                0 || oldSelf.value().evaluation.modes.size() < 2 && !(has(oldSelf.value().evaluation.data)
+                && 'Evaluator' in oldSelf.value().evaluation.modes))
+            - fieldPath: .serve.replicas
+              message: must be 0, since servers lack the personal layers of model.exclude;
+                use `fedjob model pull --client`
+              optionalOldSelf: true
+              reason: FieldValueInvalid
+              rule: self.model.exclude.size() == 0 || self.serve.replicas == 0 ||
+                oldSelf.hasValue() && !(oldSelf.value().model.exclude.size() == 0
+                || oldSelf.value().serve.replicas == 0)
+            - fieldPath: .objective.mode
+              message: selects the worst model by this metric; set spec.objective.mode
+                to Max
+              optionalOldSelf: true
+              reason: FieldValueInvalid
+              rule: '!has(self.objective) || self.objective.mode == ''Max'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$'')
+                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode
+                == ''Max'' || !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$''))'
+            - fieldPath: .objective.mode
+              message: selects the worst model by this metric; set spec.objective.mode
+                to Min
+              optionalOldSelf: true
+              reason: FieldValueInvalid
+              rule: '!has(self.objective) || self.objective.mode == ''Min'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$'')
+                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode
+                == ''Min'' || !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$''))'
             - fieldPath: .clientGroups
               message: a project covers only the rows of its sites; remove the other
                 groups
@@ -2328,6 +2381,11 @@ spec:
           status:
             description: Observed state of the job.
             properties:
+              acceptedBy:
+                description: The release whose defaults the job has; absent for releases
+                  up to 0.5.
+                maxLength: 1024
+                type: string
               acceptedSpec:
                 description: 'On a cluster: the spec that the operator has accepted,
                   with the allowed changes since then, as JSON text. Pods, reports
@@ -2391,6 +2449,32 @@ spec:
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
+                  examples:
+                    description: The examples behind the value, if some clients may
+                      be missing. A round with more replaces this one.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  metrics:
+                    description: All metrics of the best model.
+                    items:
+                      description: One metric of a model.
+                      properties:
+                        name:
+                          description: Name, such as accuracy.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                        value:
+                          description: Value, which is finite.
+                          type: number
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                   round:
                     description: Round of the model.
                     maximum: 1000000
@@ -2915,11 +2999,21 @@ spec:
                 type: object
               divergence:
                 description: State of the detection of divergence; unset before the
-                  first evaluation.
+                  first loss.
                 properties:
+                  firstLoss:
+                    description: Its first value.
+                    type: number
+                  lastLoss:
+                    description: Its newest value, if that is finite.
+                    type: number
                   lowestLoss:
                     description: Lowest loss so far.
                     type: number
+                  metric:
+                    description: Name of the loss that is watched.
+                    maxLength: 1024
+                    type: string
                   recovery:
                     description: The round that began from the best model, if any.
                     properties:
@@ -2960,8 +3054,7 @@ spec:
                     - base
                     type: object
                   rounds:
-                    description: Evaluated models in a row with a loss over ten times
-                      the lowest; a loss that is not finite counts as three.
+                    description: Losses in a row that were too high. Three are a divergence.
                     maximum: 10000
                     minimum: 0
                     type: integer
@@ -3028,12 +3121,225 @@ spec:
                 maxItems: 1000
                 type: array
                 x-kubernetes-list-type: atomic
+              extendedAfter:
+                description: The round after which the job was last complete, if it
+                  has gone on since.
+                maximum: 1000000
+                minimum: 0
+                type: integer
               failedAttempts:
                 description: Failed attempts at the current round, which maxAttempts
                   limits.
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              failedRound:
+                description: The round in which the job has failed. It is repeated
+                  if the job goes on.
+                properties:
+                  attempt:
+                    description: Number of the attempt. It increases when the aggregator
+                      restarts or new participants are selected.
+                    maximum: 9007199254740991
+                    minimum: 1
+                    type: integer
+                  bootId:
+                    description: Id of the aggregator's current process; after a restart,
+                      a new attempt begins.
+                    maxLength: 1024
+                    type: string
+                  deadline:
+                    description: Deadline of this attempt; unset while participants
+                      are starting.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  guests:
+                    description: 'In stateless groups: the participants that train
+                      at another worker than their own.'
+                    items:
+                      description: Participants that a worker trains for other workers
+                        of its group.
+                      properties:
+                        clients:
+                          description: Indices of the participants, ascending.
+                          items:
+                            maximum: 9999
+                            minimum: 0
+                            type: integer
+                          maxItems: 10000
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        worker:
+                          description: Index of the worker's first client.
+                          maximum: 9999
+                          minimum: 0
+                          type: integer
+                      required:
+                      - worker
+                      - clients
+                      type: object
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  maxWeight:
+                    description: Maximum weight of an update in examples; unset if
+                      there is no limit.
+                    maximum: 9007199254740991
+                    minimum: 1
+                    type: integer
+                  number:
+                    description: Number of the round.
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  progress:
+                    description: Each client's device, step and loss, once the attempt
+                      has lasted 30 seconds.
+                    properties:
+                      clients:
+                        description: The first 32 of them, by index. Of the clients
+                          that share a pod, only the one that is training.
+                        items:
+                          description: The training of one client. A figure is unset
+                            if the trainer, the site or the job's privacy does not
+                            tell it.
+                          properties:
+                            client:
+                              description: Index of the client.
+                              maximum: 9999
+                              minimum: 0
+                              type: integer
+                            device:
+                              description: cpu or gpu.
+                              maxLength: 1024
+                              type: string
+                            epoch:
+                              description: Finished epochs of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            epochs:
+                              description: Planned epochs of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            loss:
+                              description: A recent training loss; unset also if it
+                                is not finite.
+                              type: number
+                            state:
+                              description: Fetching (the model), Training or Uploading.
+                              maxLength: 1024
+                              type: string
+                            step:
+                              description: Steps of the optimizer in this round so
+                                far.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                            steps:
+                              description: Planned steps of this round.
+                              maximum: 9007199254740991
+                              minimum: 0
+                              type: integer
+                          required:
+                          - client
+                          - state
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      observedAt:
+                        description: Time of the figures. They are renewed at most
+                          every 30 seconds.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - observedAt
+                    type: object
+                  repeats:
+                    description: Number of repetitions with the same participants
+                      because a trainer or its data failed.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  reported:
+                    description: Number of verified reports.
+                    maximum: 10000
+                    minimum: 0
+                    type: integer
+                  resample:
+                    description: Number of earlier selections of participants for
+                      this round.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  selected:
+                    description: Indices of the participants, ascending.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  startedAt:
+                    description: Start of this attempt.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  state:
+                    description: Provisioning (participants are starting), Open (they
+                      train) or Evaluating.
+                    enum:
+                    - Provisioning
+                    - Open
+                    - Evaluating
+                    type: string
+                  turns:
+                    description: 'With clientPods PerRound: the progress of the survey,
+                      or of the evaluation by clients.'
+                    properties:
+                      pending:
+                        description: Number of clients that are taking their turn
+                          or waiting for it.
+                        maximum: 10000
+                        minimum: 0
+                        type: integer
+                      since:
+                        description: Time at which that number changed last. Time
+                          limits count from here at the earliest.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                      skipped:
+                        description: Indices of the clients that did not start or
+                          answer in time, ascending.
+                        items:
+                          maximum: 9999
+                          minimum: 0
+                          type: integer
+                        maxItems: 10000
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - since
+                    type: object
+                  wereSilent:
+                    description: Indices of the pods and external clients that have
+                      been silent during this round, ascending.
+                    items:
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    maxItems: 10000
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - number
+                type: object
               federation:
                 description: 'With `external.federation`: the sites, and whether each
                   has approved the job.'
@@ -3250,9 +3556,13 @@ spec:
                     description: Default image of the clients.
                     maxLength: 1024
                     type: string
+                  clientFakeGpu:
+                    description: Default image of the clients that need PyTorch, if
+                      all pods with GPUs have device CPU.
+                    maxLength: 1024
+                    type: string
                   clientGpu:
-                    description: Default image of the clients with GPUs. If it is
-                      absent, `gpus` changes neither images nor requests.
+                    description: Default image of the clients with GPUs.
                     maxLength: 1024
                     type: string
                   clientTorch:
@@ -3268,12 +3578,27 @@ spec:
                     description: Image of the containers that fetch the code.
                     maxLength: 1024
                     type: string
+                  earlier:
+                    description: The images that the job had before such upgrades.
+                    items:
+                      maxLength: 1024
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  protocol:
+                    description: The protocol that these images speak. An operator
+                      with another one replaces them, and the job's pods.
+                    maximum: 9007199254740991
+                    minimum: 1
+                    type: integer
                 type: object
-              keepsSealedUpdates:
-                description: 'With secure aggregation: true if clients get PersistentVolumeClaims
-                  unless `spec.clientState` says otherwise. Fixed when the job is
-                  accepted, so that a new operator adds no claims to a running job.'
-                type: boolean
+              initialDigest:
+                description: 'With `model.initFrom`: the digest of round 0, which
+                  enters the seeds of all rounds.'
+                maxLength: 71
+                pattern: ^sha256:[0-9a-f]{64}$
+                type: string
               keyId:
                 description: Fingerprint of the key that the credentials of the job's
                   pods are derived from.
@@ -3288,6 +3613,32 @@ spec:
                     maxLength: 71
                     pattern: ^sha256:[0-9a-f]{64}$
                     type: string
+                  examples:
+                    description: The examples behind the value, if some clients may
+                      be missing. A round with more replaces this one.
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  metrics:
+                    description: All metrics of the best model.
+                    items:
+                      description: One metric of a model.
+                      properties:
+                        name:
+                          description: Name, such as accuracy.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                        value:
+                          description: Value, which is finite.
+                          type: number
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                   round:
                     description: Round of the model.
                     maximum: 1000000
@@ -4128,6 +4479,11 @@ spec:
                       what each waits for, such as `north: GPU`.'
                     maxLength: 1024
                     type: string
+                  warnings:
+                    description: The names of the job's warnings. `Data` stands for
+                      those about the clients' files.
+                    maxLength: 1024
+                    type: string
                 type: object
               survey:
                 description: The survey, in which the sites summarise their tables,
@@ -4372,173 +4728,152 @@ spec:
           reason: FieldValueInvalid
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.seed
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?seed] == [oldSelf.?spec.?seed] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.model
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?model] == [oldSelf.?spec.?model] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.data
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?data] == [oldSelf.?spec.?data] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.training
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?training] == [oldSelf.?spec.?training] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.strategy
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?strategy] == [oldSelf.?spec.?strategy] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.clientsPerRound
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?clientsPerRound] == [oldSelf.?spec.?roundPolicy.?clientsPerRound]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.overSelect
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?overSelect] == [oldSelf.?spec.?roundPolicy.?overSelect]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.minReports
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?minReports] == [oldSelf.?spec.?roundPolicy.?minReports]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.maxAttempts
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?maxAttempts] == [oldSelf.?spec.?roundPolicy.?maxAttempts]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.onQuorumLoss
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?onQuorumLoss] == [oldSelf.?spec.?roundPolicy.?onQuorumLoss]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.roundPolicy.onSilence
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?roundPolicy.?onSilence] == [oldSelf.?spec.?roundPolicy.?onSilence]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.minClients
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?minClients] == [oldSelf.?spec.?minClients] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.joinWaitSeconds
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?joinWaitSeconds] == [oldSelf.?spec.?joinWaitSeconds]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.lateJoiners
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?lateJoiners] == [oldSelf.?spec.?lateJoiners] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.clientPods
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?clientPods] == [oldSelf.?spec.?clientPods] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.clientGroups
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           messageExpression: '!(self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
             g.?name)) ? ''the names and the order of the groups cannot be changed
-            once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) ?
-            ''maxReplicas of a group cannot be changed once the job is accepted or
-            has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?clientsPerPod)
-            == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) ? ''clientsPerPod
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            ''maxReplicas of a group cannot be changed once the job is accepted; create
+            a new job'' : !(self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
+            g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be changed once
+            the job is accepted; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
             < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
             g.?image)) ? ''image of a group cannot be changed unless the job is suspended,
-            or has not opened round 1'' : !(self.spec.clientGroups.map(g, g.?trainer)
-            == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer of a group
-            cannot be changed once the job is accepted or has ended; create a new
-            job'' : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
-            g.?args)) ? ''args of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
+            is finished, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
+            g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer)) ? ''trainer
+            of a group cannot be changed once the job is accepted; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
+            g.?args)) ? ''args of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?torchrunProcesses)
             == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)) ? ''torchrunProcesses
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g,
+            of a group cannot be changed once the job is accepted; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?training) == oldSelf.spec.clientGroups.map(g,
             g.?training)) ? ''training of a group cannot be changed once the job is
-            accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless)) ? ''stateless
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device)) ? ''device of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            accepted; create a new job'' : !(self.spec.clientGroups.map(g, g.?stateless)
+            == oldSelf.spec.clientGroups.map(g, g.?stateless)) ? ''stateless of a
+            group cannot be changed once the job is accepted; create a new job'' :
+            !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
             < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
-            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) ? ''device of a group cannot be changed unless the job is
+            suspended, is finished, or has not opened round 1'' : !(oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
+            || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
             g.?gpus)) ? ''gpus of a group cannot be changed unless the job is suspended,
-            or has not opened round 1'' : !(self.spec.clientGroups.map(g, g.?backoffLimit)
-            == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)) ? ''backoffLimit
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
-            g.?data)) ? ''data of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
+            is finished, or has not opened round 1'' : !(self.spec.clientGroups.map(g,
+            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit))
+            ? ''backoffLimit of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data)) ? ''data of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
             == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) ? ''volumeClaimTemplates
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
+            of a group cannot be changed once the job is accepted; create a new job''
+            : !(oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
             < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
             == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?template) ==
             oldSelf.spec.clientGroups.map(g, g.?template)) ? ''template of a group
-            cannot be changed unless the job is suspended, or has not opened round
-            1'' : !(self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
-            g.?external.?minClients)) ? ''external.minClients of a group cannot be
-            changed once the job is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef))
-            ? ''external.tokenSecretRef of a group cannot be changed once the job
-            is accepted or has ended; create a new job'' : !(self.spec.clientGroups.map(g,
+            cannot be changed unless the job is suspended, is finished, or has not
+            opened round 1'' : !(self.spec.clientGroups.map(g, g.?external.?minClients)
+            == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)) ? ''external.minClients
+            of a group cannot be changed once the job is accepted; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef of a group cannot
+            be changed once the job is accepted; create a new job'' : !(self.spec.clientGroups.map(g,
             g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation))
-            ? ''external.federation of a group cannot be changed once the job is accepted
-            or has ended; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project)
+            ? ''external.federation of a group cannot be changed once the job is accepted;
+            create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project)
             == oldSelf.spec.clientGroups.map(g, g.?external.?project)) ? ''external.project
-            of a group cannot be changed once the job is accepted or has ended; create
-            a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
-            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
+            of a group cannot be changed once the job is accepted; create a new job''
+            : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ?
+            g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
             g.?external.?federation.hasValue() ? g.external.members.join('','') :
             '''')) ? ''external.members cannot be changed in a federation, whose sites
             approve the list; start a new job'' : !(self.spec.clientGroups.map(g,
@@ -4546,35 +4881,38 @@ spec:
             || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
             e.group != g.name || g.replicas <= e.count))) ? ''replicas of a group
             are more than its maxReplicas, or more than its initial replicas'' : ''cannot
-            be changed once the job is accepted or has ended; create a new job'''
+            be changed once the job is accepted; create a new job'''
           reason: FieldValueForbidden
           rule: '!has(self.status) || (self.status.?layout.orValue([]).size() == 0
-            && !has(self.status.volume) && !has(self.status.completionTime)) || !has(oldSelf.status)
-            || self.status != oldSelf.status || ((self.spec.clientGroups.map(g, g.?name)
-            == oldSelf.spec.clientGroups.map(g, g.?name)) && (self.spec.clientGroups.map(g,
-            g.?maxReplicas) == oldSelf.spec.clientGroups.map(g, g.?maxReplicas)) &&
-            (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
-            g.?clientsPerPod)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || (!self.?status.?completionTime.hasValue() && self.?status.?rounds.?committed.orValue(0)
-            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
-            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            && !has(self.status.volume)) || !has(oldSelf.status) || self.status !=
+            oldSelf.status || ((self.spec.clientGroups.map(g, g.?name) == oldSelf.spec.clientGroups.map(g,
+            g.?name)) && (self.spec.clientGroups.map(g, g.?maxReplicas) == oldSelf.spec.clientGroups.map(g,
+            g.?maxReplicas)) && (self.spec.clientGroups.map(g, g.?clientsPerPod) ==
+            oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
+            || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
             g.?image)) && (self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
             g.?trainer)) && (self.spec.clientGroups.map(g, g.?args) == oldSelf.spec.clientGroups.map(g,
             g.?args)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
             g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?training)
             == oldSelf.spec.clientGroups.map(g, g.?training)) && (self.spec.clientGroups.map(g,
-            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless)) && (self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless)) && (oldSelf.spec.suspend
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
             < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
-            || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device)) && (oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning'')) || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
             g.?gpus)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
             g.?backoffLimit)) && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
             g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) ==
             oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)) && (oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
+            || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
+            || (self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
             < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))
             || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
             g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients)
@@ -4590,107 +4928,97 @@ spec:
             || self.spec.clientGroups.all(g, !has(g.replicas) || self.status.layout.all(e,
             e.group != g.name || g.replicas <= e.count))))'
         - fieldPath: .spec.code
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job (code from Git can be corrected until the job has started)
+          message: cannot be changed once the job is accepted; create a new job (the
+            code of a failed job can be corrected, and code from Git until the job
+            has started)
           reason: FieldValueForbidden
           rule: '[self.?spec.?code] == [oldSelf.?spec.?code] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime)) || (self.spec.?code.?git.hasValue()
-            && oldSelf.spec.?code.?git.hasValue() && !has(self.status.startTime) &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))
+            || (self.spec.?code.?git.hasValue() && oldSelf.spec.?code.?git.hasValue()
+            && ((!has(self.status.startTime) && !has(self.status.volume)) || (has(self.status.code)
+            && !self.status.code.?isPrepared.orValue(false)))) || (has(self.spec.code)
+            && has(oldSelf.spec.code) && self.status.?phase.orValue('''') == ''Failed'')'
         - fieldPath: .spec.objectStore
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?objectStore] == [oldSelf.?spec.?objectStore] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.privacy
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?privacy] == [oldSelf.?spec.?privacy] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.aggregator.replicas
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?aggregator.?replicas] == [oldSelf.?spec.?aggregator.?replicas]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.aggregator.replication
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?aggregator.?replication] == [oldSelf.?spec.?aggregator.?replication]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.aggregator.storage
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?aggregator.?storage] == [oldSelf.?spec.?aggregator.?storage]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.aggregator.template
-          message: cannot be changed unless the job is suspended, or has not opened
-            round 1
+          message: cannot be changed unless the job is suspended, is finished, or
+            has not opened round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?aggregator.?template] == [oldSelf.?spec.?aggregator.?template]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
-            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+            !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
         - fieldPath: .spec.evaluation.periodRounds
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?periodRounds] == [oldSelf.?spec.?evaluation.?periodRounds]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.evaluation.modes
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?modes] == [oldSelf.?spec.?evaluation.?modes]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.evaluation.data
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?data] == [oldSelf.?spec.?evaluation.?data]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime))'
+            !has(self.status.volume))'
         - fieldPath: .spec.evaluation.gpus
-          message: cannot be changed unless the job is suspended, or has not opened
-            round 1
+          message: cannot be changed unless the job is suspended, is finished, or
+            has not opened round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?gpus] == [oldSelf.?spec.?evaluation.?gpus]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
-            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+            !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
         - fieldPath: .spec.evaluation.template
-          message: cannot be changed unless the job is suspended, or has not opened
-            round 1
+          message: cannot be changed unless the job is suspended, is finished, or
+            has not opened round 1
           reason: FieldValueForbidden
           rule: '[self.?spec.?evaluation.?template] == [oldSelf.?spec.?evaluation.?template]
             || !has(self.status) || (self.status.?layout.orValue([]).size() == 0 &&
-            !has(self.status.volume) && !has(self.status.completionTime)) || oldSelf.spec.suspend
-            || self.?status.?phase.orValue('''') == ''Suspended'' || (!self.?status.?completionTime.hasValue()
-            && self.?status.?rounds.?committed.orValue(0) < 1 && (self.?status.?currentRound.?number.orValue(0)
-            < 1 || self.status.currentRound.?state.orValue(''Provisioning'') == ''Provisioning''))'
+            !has(self.status.volume)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.?status.?rounds.?committed.orValue(0)
+            < 1 && (self.?status.?currentRound.?number.orValue(0) < 1 || self.status.currentRound.?state.orValue(''Provisioning'')
+            == ''Provisioning''))'
         - fieldPath: .spec.objective
-          message: cannot be changed once the job is accepted or has ended; create
-            a new job
+          message: cannot be changed once the job is accepted; create a new job
           reason: FieldValueForbidden
           rule: '[self.?spec.?objective] == [oldSelf.?spec.?objective] || !has(self.status)
-            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume)
-            && !has(self.status.completionTime))'
+            || (self.status.?layout.orValue([]).size() == 0 && !has(self.status.volume))'
         - fieldPath: .spec.managedBy
           message: cannot be changed
           reason: FieldValueForbidden
@@ -4700,11 +5028,11 @@ spec:
           reason: FieldValueInvalid
           rule: self.spec.rounds == oldSelf.spec.rounds || self.spec.rounds >= self.?status.?rounds.?committed.orValue(0)
         - fieldPath: .spec.rounds
-          message: 'cannot be raised: the job is complete'
+          message: 'cannot be raised: the job has converged, has spent its privacy
+            budget, or has a broken seal'
           reason: FieldValueForbidden
-          rule: self.spec.rounds <= oldSelf.spec.rounds || !(has(self.status) && has(self.status.conditions)
-            && self.status.conditions.exists(c, c.type == 'Complete' && c.status ==
-            'True'))
+          rule: self.spec.rounds <= oldSelf.spec.rounds || !(self.?status.?privacy.?isExhausted.orValue(false)
+            || self.?status.?reason.orValue('') in ['Converged', 'SealBroken'])
     served: true
     storage: true
     subresources:
@@ -5473,7 +5801,7 @@ spec:
         image: fedjob.invalid/operator:0.6.0
         imagePullPolicy: IfNotPresent
         args:
-        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.6.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.6.0\",\"requirements\":true},\"fsGroup\":10001,\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.6.0\"},\"template\":{}}"
+        - "--jobs={\"aggregator\":{\"image\":\"fedjob.invalid/aggregator:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"192Mi\"}}},\"client\":{\"image\":\"fedjob.invalid/client:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"50m\",\"memory\":\"128Mi\"}}},\"clientTorch\":{\"image\":\"fedjob.invalid/client-torch:0.6.0\"},\"code\":{\"image\":\"fedjob.invalid/code:0.6.0\",\"requirements\":true},\"fsGroup\":10001,\"gpu\":{\"fakeImage\":\"fedjob.invalid/client-torch-cpu:0.6.0\",\"image\":\"fedjob.invalid/client-cuda:0.6.0\",\"resources\":{\"requests\":{\"cpu\":\"2\",\"memory\":\"8Gi\"}}},\"logFormat\":\"text\",\"network\":{\"egress\":null,\"monitoring\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"monitoring\"}}},\"operator\":{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"fedjob-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"fedjob\",\"app.kubernetes.io/name\":\"fedjob-operator\"}}}},\"operatorAccount\":{\"name\":\"fedjob-operator\",\"namespace\":\"fedjob-system\"},\"podSecurity\":\"restricted\",\"releaseAfterSeconds\":600,\"results\":{\"image\":\"fedjob.invalid/server:0.6.0\"},\"template\":{}}"
         - --log-level=info
         - --log-format=text
         env:

@@ -29,10 +29,9 @@ from fedjob_operator._validation.group_training import group_training_problems
 from fedjob_operator._validation.local_baseline import baseline_problems
 from fedjob_operator._validation.local_steps import local_steps_problems
 from fedjob_operator._validation.parameters import builtin_problems, training_problems
-from fedjob_operator._validation.scripts import evaluator_problems
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_operator._validation.results import ignored_results_fields, results_problems
-from fedjob_operator._validation.scripts import script_problems
+from fedjob_operator._validation.scripts import evaluator_problems, script_problems
 from fedjob_operator._validation.stateless import stateless_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_operator._validation.vectorize import vectorize_problems
