@@ -3,6 +3,7 @@
 from tests.device.conftest import DEVICE
 from tests.device.jobs import assert_learned_on_gpu, gpu_job, warnings_of
 from tests.support.packings import completed
+from tests.support.runs import Folder, fedjob
 
 SCRIPT = """
 import os, pathlib, signal, warnings
@@ -49,3 +50,19 @@ def test_a_script_keeps_its_digest_after_a_kill_and_tells_when_it_is_not_determi
     assert_learned_on_gpu(killed)
     assert warnings_of(killed) == ["NotDeterministic"]
     assert killed.status().warnings[0].round == 3
+
+
+def test_a_script_that_leaves_its_model_on_the_cpu_fails_a_job_that_requires_the_gpu(tmp_path):
+    (tmp_path / "train.py").write_text(SCRIPT.replace("device = script.context().device", 'device = "cpu"'))
+    file = gpu_job(tmp_path, {"trainer": "train.py", "replicas": 1}, training={})
+    ended = fedjob("run", file, "--dir", "run", cwd=tmp_path)
+    status = Folder(tmp_path / "run").status()
+    assert (ended.returncode != 0, status.reason, status.rounds.committed) == (True, "GpuUnavailable", 0)
+    assert "the script trains its model on the CPU" in status.message
+
+
+def test_a_script_may_use_the_gpu_only_for_a_part_that_it_does_not_train(tmp_path):
+    frozen = 'features = torch.ones(2**20, device=script.context().device)\ndevice = "cpu"'
+    (tmp_path / "train.py").write_text(SCRIPT.replace("device = script.context().device", frozen))
+    run = completed(gpu_job(tmp_path, {"trainer": "train.py", "replicas": 1}, training={}), "run")
+    assert run.status().rounds.committed == 2

@@ -277,7 +277,7 @@ class Reason(StrEnum):
     )
     GPU_UNAVAILABLE = (
         "GpuUnavailable",
-        "No node has a free GPU, or a client that holds or requires one computes on the CPU.",
+        "A client that holds or requires a GPU has computed on the CPU, or no node has a free GPU.",
         (
             "If the pod has no node, wait for a free GPU, or see `fedjob doctor`. If it has ended, check its driver "
             "and its image. To train on the CPU, as with fake GPUs, set `device: CPU` in the client group; suspend a "

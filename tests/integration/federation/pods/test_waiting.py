@@ -14,6 +14,7 @@ from tests.integration.federation.pods.jobs import (
     outcome,
     wait_for_reason,
 )
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -104,4 +105,8 @@ def test_a_pod_that_holds_a_gpu_without_a_device_is_replaced_until_the_job_fails
         assert (status.reason, status.rounds.committed) == ("GpuUnavailable", -1)
         assert "device: CPU" in status.message
         assert "device of a GPU" not in status.model_dump_json()  # the cause stays at the site
+        north = heart.agents["north"]
+        assert len(heart.clusters["north"].started) > 1
+        wait_until(lambda: "Failed" in north.command("jobs").stdout, "the end at the site")
+        assert "computed on the CPU" in north.command("jobs").stdout
         heart.assert_nothing_is_left()

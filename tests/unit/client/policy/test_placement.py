@@ -157,3 +157,11 @@ def test_invalid_settings_refuse_every_job(content, tmp_path, monkeypatch):
     with pytest.raises(RefusedError, match="settings for training pods are invalid") as refusal:
         pods_for(POLICY, a_scope(code=DIGEST))
     assert file.name not in str(refusal.value)
+
+
+def test_only_fake_gpus_get_the_image_without_cuda_and_the_usual_requests():
+    pods = PODS.model_copy(update={"fake_gpu_image": "small"})
+    fake = place(pods, POLICY, a_scope({"device": "CPU"}, gpus=1))
+    assert (fake.image, fake.gpu_resources) == ("small", {})
+    assert place(pods, POLICY, a_scope({"device": "Auto"}, gpus=1)) == pods
+    assert place(pods, POLICY, a_scope({"device": "CPU"}, code=DIGEST)) == pods

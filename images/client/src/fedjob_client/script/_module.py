@@ -140,8 +140,8 @@ class ModuleModel:
     def gpu_problem(self) -> str | None:
         """Return why the model trains on the CPU, if that is known. A framework may move it there only afterwards."""
         problem = gpu_problem(self._launch.context.device) if self.device() == "cpu" else None
-        # A frozen part, which is not shared, may be all that needs the GPU.
-        if problem is None and self._stepped_on - {ELSEWHERE} == {"cpu"} and not torch.cuda.memory_allocated():
+        # A frozen part, which is not shared, may be all that needs the GPU. Trying a GPU takes far less than 1 MiB.
+        if problem is None and self._stepped_on - {ELSEWHERE} == {"cpu"} and torch.cuda.max_memory_allocated() < 2**20:
             return "the script trains its model on the CPU; move it to script.context().device"
         return problem
 

@@ -58,10 +58,10 @@ def fail_without_gpus(context: Context) -> Step | None:
     startup = status.startup if status.start_time is None else None
     since = min(known.last_transition_time, startup.began_at) if startup else known.last_transition_time
     seconds = context.spec.startup_deadline_seconds
-    is_due = context.platform.fails_at_once or context.now >= after(since, seconds)
-    if not is_due or not _is_held_up(context):
+    at_once = context.platform.fails_at_once and status.federation is None  # a site may have a better node
+    if not (at_once or context.now >= after(since, seconds)) or not _is_held_up(context):
         return None
-    waited = "" if context.platform.fails_at_once else f"no usable GPU within {seconds} s: "
+    waited = "" if at_once else f"no usable GPU within {seconds} s: "
     return failed(context, status, Reason.GPU_UNAVAILABLE, waited + known.message)
 
 

@@ -43,6 +43,15 @@ def test_the_jobs_image_follows_a_probe_of_the_agents_image_without_data_or_gpus
     assert (spec["automountServiceAccountToken"], spec["enableServiceLinks"]) == (False, False)
 
 
+@pytest.mark.parametrize(
+    ("resources", "cpu", "memory"),
+    [({}, "4", "16Gi"), ({"requests": {"memory": "40Gi"}}, "4", "40Gi"), ({"limits": {"cpu": "3"}}, "3", "16Gi")],
+)
+def test_a_pod_requests_room_for_each_gpu_within_the_sites_limits(resources, cpu, memory):
+    (trainer,) = pod(site({"containers": [{"resources": resources}]}), gpus=2)["containers"]
+    assert trainer["resources"]["requests"] == {"cpu": cpu, "memory": memory, "nvidia.com/gpu": "2"}
+
+
 def test_a_pod_without_gpus_sees_none_whatever_the_template_says():
     given = [{"name": "NVIDIA_VISIBLE_DEVICES", "value": "all"}, {"name": "TZ", "value": "UTC"}]
     (trainer,) = pod(site({"containers": [{"env": given}]}))["containers"]
