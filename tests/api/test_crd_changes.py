@@ -98,10 +98,10 @@ def test_pod_settings_are_mutable_only_while_suspended(api_server, change):
     ],
     ids=str,
 )
-def test_pods_can_be_corrected_until_round_1_has_opened(api_server, status):
+def test_pods_can_be_corrected_until_round_1_has_opened_and_after_the_end(api_server, status):
     job = Job(api_server, clientGroups=[GROUP])
     stored = FederatedJob.from_document(job.write_status(**status).ok()).status
-    is_allowed = stored.completion_time is None and not has_opened_round_1(stored)
+    is_allowed = stored.completion_time is not None or not has_opened_round_1(stored)
     group = {
         **GROUP,
         "image": "other:1",

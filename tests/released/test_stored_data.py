@@ -6,6 +6,7 @@ import shutil
 import numpy as np
 import pytest
 
+from fedjob import open as open_run
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._numerics.tensors import sha256_of
@@ -59,6 +60,16 @@ def test_a_resumed_run_ends_with_the_undisturbed_digest(release, stored, name, l
     done = fedjob("run", f"{name}.yaml", "--dir", name, "--resume", cwd=stored)
     assert done.returncode == 0, done.stdout + done.stderr
     assert ask(stored, "verify", name)["digest"] == release.read("stored/expected.json")["undisturbed"][name]
+
+
+def test_a_finished_run_takes_more_rounds_with_its_outer_momentum(stored):
+    for arguments in (("--dir", "finished", "--resume"), ("--dir", "whole")):
+        done = fedjob("run", "finished.yaml", "--set", "spec.rounds=5", *arguments, cwd=stored)
+        assert done.returncode == 0, done.stdout + done.stderr
+    found, expected = (open_run(stored / name).model("final") for name in ("finished", "whole"))
+    assert found.round == 5
+    for name, tensor in expected.items():  # the processor that recorded the first rounds may round differently
+        np.testing.assert_allclose(found[name], tensor, atol=1e-4)
 
 
 def test_a_server_and_a_site_continue(stored):

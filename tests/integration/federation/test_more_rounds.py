@@ -5,6 +5,7 @@ import pytest
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.integration.federation.jobs import training
 from tests.support.federations import at_each, confirm
+from tests.support.momentum import SCRIPT
 
 pytestmark = pytest.mark.slow
 
@@ -14,7 +15,7 @@ def test_more_rounds_need_new_approvals(heart):
         waiting = dict.fromkeys(heart.agents, "AwaitingApproval")
         run.wait_until(lambda: heart.verdicts("longer") == waiting, "the question to the sites")
         at_each(heart.agents.values(), "show", "longer")
-        at_each(heart.agents.values(), "approve", "longer", "--yes")
+        at_each(heart.agents.values(), "approve", "longer")
         return heart.complete(run)
 
     heart.join(["north", "south"], approval="Ask")
@@ -30,3 +31,27 @@ def test_more_rounds_need_new_approvals(heart):
         return {sha256_of(file) for file in (north.state / "results").rglob("model.safetensors")}
 
     north.wait_until(lambda: received() == {first, second}, "both models")
+
+
+def test_a_masked_script_keeps_its_state_through_a_failure_and_a_completion(heart):
+    def approved(name, rounds, *arguments):
+        spec = {"model": {"name": "own"}, "data": {"name": "patients"}, "evaluation": {"modes": []}}
+        spec |= {"privacy": {"secureAggregation": {}}, "roundPolicy": {"maxAttempts": 1, "onQuorumLoss": "Fail"}}
+        run = heart.run(training(name, rounds=rounds, trainer="momentum.py", **spec), *arguments)
+        waiting = dict.fromkeys(heart.agents, "AwaitingApproval")
+        run.wait_until(lambda: heart.verdicts(name) == waiting, "the question to the sites")
+        at_each(heart.agents.values(), "show", name)
+        at_each(heart.agents.values(), "approve", name)
+        return run
+
+    heart.join(["north", "south", "east"], "--code", "Ask")
+    confirm(heart.agents)
+    broken = heart.home / "broken"
+    (heart.home / "momentum.py").write_text(SCRIPT.replace('os.environ.get("BROKEN_FILE", "")', repr(str(broken))))
+    whole = heart.complete(approved("whole", 5))
+    broken.touch()
+    failed = approved("parts", 4)
+    assert (failed.finish(), failed.folder.committed()) == (1, 2), failed.output
+    broken.unlink()
+    heart.complete(approved("parts", 4, "--resume"))
+    assert heart.complete(approved("parts", 5, "--resume")) == whole
