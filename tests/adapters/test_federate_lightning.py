@@ -1,6 +1,7 @@
 """`script.federate` with the trainer of Lightning."""
 
 import importlib
+import math
 from functools import partial
 from pathlib import Path
 
@@ -149,6 +150,22 @@ def test_the_schedule_continues_and_its_end_is_an_error(settings, rates, message
     with pytest.raises(TrainerError, match=message):
         job.run(partial(fit, max_epochs=2, **settings), "t1 t2 t3 t4")
     assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx(rates)
+
+
+@pytest.mark.parametrize(("schedule", "accumulation", "steps"), [(by_epoch, 1, 3), (by_step, 2, 2)])
+def test_rounds_of_steps_train_as_the_script_does_alone(schedule, accumulation, steps):
+    own = partial(fit, loader=in_order, schedule=schedule, accumulate_grad_batches=accumulation, max_epochs=steps)
+    rounds = [f"t{number + 1}" for number in range(math.ceil(5 / accumulation))]
+    job = OneClientJob(local_steps=steps).run(own, rounds[0]).run(own, " ".join(rounds[1:]))
+    for name, value in own().lightning_module.state_dict().items():
+        np.testing.assert_allclose(job.models[len(rounds)][name], value, rtol=1e-5, atol=1e-6)
+
+
+@pytest.mark.parametrize("schedule", [by_epoch, by_step])
+@pytest.mark.parametrize("steps", ["s1 s2 t3 t4", "t1 s2 t3 t4"])
+def test_the_schedule_follows_the_round_of_the_job(schedule, steps):
+    job = OneClientJob().run(partial(fit, schedule=schedule, max_epochs=5), steps)
+    assert [job.results[number].metrics["learning_rate"] for number in (3, 4)] == pytest.approx([0.06, 0.04])
 
 
 def test_only_the_examples_in_use_count():

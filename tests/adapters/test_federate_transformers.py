@@ -10,7 +10,8 @@ import transformers as hf
 from transformers.trainer_callback import ExportableState
 
 from fedjob_client import script
-from fedjob_client.errors import TrainerError
+from fedjob_client.errors import ScriptFaultError, TrainerError
+from fedjob_client.script._frameworks.reference import _note_reference
 from tests.adapters.driven_scripts import OneClientJob, assert_restarts_change_nothing
 from tests.adapters.tiny_bases import texts, write_base
 
@@ -109,6 +110,42 @@ def test_the_schedule_continues_and_its_end_is_an_error():
     assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx([0.1, 0.07, 0.04])
 
 
+@pytest.mark.parametrize("accumulation", [1, 2])
+@pytest.mark.parametrize("order", ["random", "sequential"])
+def test_a_round_continues_the_epoch(order, accumulation):
+    seen = []
+
+    def watch(trainer):
+        trainer.model.register_forward_pre_hook(
+            lambda _, __, named: seen.extend(named["x"][:, 0].tolist()), with_kwargs=True
+        )
+
+    own = partial(train, change=watch, train_sampling_strategy=order, gradient_accumulation_steps=accumulation)
+    OneClientJob(local_steps=2).run(own, "t1 t2").run(own, "t3 t4 t5")
+    assert sorted(seen[:10]) == sorted(seen[10:20]) == sorted(row["x"][0].item() for row in ROWS[:10])
+    assert (seen[:10] == seen[10:20]) == (order == "sequential")
+
+
+def test_a_job_with_init_from_has_another_order():
+    origin = OneClientJob().run(train, "").models[0]
+    own = partial(train, dropout=0)
+    assert OneClientJob(origin=origin).run(own, "t1").outcome() != OneClientJob().run(own, "t1").outcome()
+    assert_restarts_change_nothing(own, origin=origin, local_steps=2)
+
+
+@pytest.mark.parametrize("steps", ["s1 s2 t3 t4", "t1 s2 t3 t4"])
+def test_the_schedule_follows_the_round_of_the_job(steps):
+    job = OneClientJob(local_steps=3).run(partial(train, max_steps=20), steps)
+    assert [job.results[number].metrics["learning_rate"] for number in (3, 4)] == pytest.approx([0.07, 0.055])
+
+
+def test_a_longer_schedule_and_another_rate_take_effect_on_resuming(caplog):
+    job = OneClientJob(local_steps=2).run(partial(train, max_steps=4), "t1 t2")
+    job.run(partial(train, max_steps=8), "t3").run(partial(train, max_steps=8, learning_rate=0.02), "t4")
+    assert [job.results[number].metrics["learning_rate"] for number in (3, 4)] == pytest.approx([0.05, 0.005])
+    assert "the rest follows it" in caplog.text
+
+
 def test_a_constant_rate_has_no_end():
     job = OneClientJob().run(partial(train, max_steps=2, lr_scheduler_type="constant"), "t1 t2")
     assert job.results[2].metrics["learning_rate"] == 0.1
@@ -160,7 +197,7 @@ def test_another_object_is_refused():
         OneClientJob().run(lambda: script.federate(Net(0)), "t1")
 
 
-def tune(method, base, **settings):
+def tune(method, base, *, lora=True, has_reference=False, **settings):
     """Train with LoRA, and with the defaults of TRL."""
     trl = pytest.importorskip("trl")
     words, _ = texts(12)
@@ -170,7 +207,7 @@ def tune(method, base, **settings):
         "GRPO": {"prompt": words[:3]},
     }
     data = pytest.importorskip("datasets").Dataset.from_dict(columns[method])
-    others = {}
+    others = {"ref_model": hf.AutoModelForCausalLM.from_pretrained(base)} if has_reference else {}
     if method == "GRPO":
         others["reward_funcs"] = lambda completions, **_: [float(sum(map(ord, each))) for each in completions]
         settings["max_completion_length"] = 2
@@ -180,7 +217,7 @@ def tune(method, base, **settings):
         args=getattr(trl, f"{method}Config")(use_cpu=True, disable_tqdm=True, **settings),
         train_dataset=data,
         eval_dataset=data,
-        peft_config=pytest.importorskip("peft").LoraConfig(),
+        peft_config=pytest.importorskip("peft").LoraConfig() if lora else None,
         **others,
     )
     script.federate(trainer)
@@ -194,6 +231,43 @@ def test_trl_sends_only_the_adapter_and_survives_restarts(method, tmp_path):
     assert all("lora_" in name for name in job.models[3])
     assert "loss" in job.evaluations[3].metrics
     assert not job.evaluations[3].metrics.keys() & {"runtime", "num_tokens", "epoch"}
+
+
+@pytest.fixture
+def preferences(tmp_path, monkeypatch):
+    """Return a function that gives a script with DPO, and a job that begins with other weights than its own."""
+    trl = pytest.importorskip("trl.trainer.dpo_trainer")
+    for owner, name in ((trl.DPOTrainer, "__init__"), (trl, "use_adapter")):
+        monkeypatch.setattr(owner, name, getattr(owner, name))  # undoes what a script's process changes for good
+    _note_reference(trl.__name__)
+    base = write_base("gpt2", tmp_path / "base")
+
+    def prepare(**settings):
+        own = partial(tune, "DPO", base, bf16=False, per_device_train_batch_size=12, learning_rate=0.01, **settings)
+        noise = np.random.default_rng(0)
+        first = OneClientJob().run(own, "").models[0]
+        origin = {name: array + noise.normal(0, 0.3, array.shape).astype(array.dtype) for name, array in first.items()}
+        return own, partial(OneClientJob, origin=origin)
+
+    return prepare
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lora", [True, False])
+def test_the_reference_of_dpo_is_the_model_of_init_from(preferences, lora):
+    own, new_job = preferences(lora=lora)
+    calm = new_job().run(own, "t1 t2 e2")
+    assert calm.results[1].metrics["loss"] == pytest.approx(np.log(2), abs=1e-4)
+    assert calm.results[2].metrics["loss"] < np.log(2) - 1e-3
+    assert new_job().run(own, "t1").run(own, "t2").outcome() == calm.outcome()
+    with pytest.raises(ScriptFaultError, match="let all clients train in round 1"):
+        new_job().run(own, "s1 t2")
+
+
+@pytest.mark.slow
+def test_a_reference_that_the_script_names_stays(preferences):
+    own, new_job = preferences(lora=False, has_reference=True)
+    assert abs(new_job().run(own, "s1 t2 e2").results[2].metrics["loss"] - np.log(2)) > 0.01
 
 
 @pytest.mark.slow

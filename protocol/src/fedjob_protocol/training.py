@@ -100,6 +100,8 @@ class TrainingConfig(TrainingSettings):
     job_seed: int = Field(default=0, ge=0, le=2**63 - 1)
     """The source of `seed`, which is the same in all rounds and at all clients: the job's seed, mixed with the initial
     model if that is from ``model.initFrom``. It orders a pass over the data that takes several rounds."""
+    rate_factor: float = Field(default=1.0, gt=0, le=1, exclude_if=lambda factor: factor == 1)
+    """For a script with a learning rate of its own: below 1 after a divergence. `learning_rate` includes it."""
 
 
 Share = Annotated[float, Field(strict=True, ge=0, lt=1)]

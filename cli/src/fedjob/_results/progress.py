@@ -102,7 +102,7 @@ def recovery_line(status: FederatedJobStatus) -> str | None:
     if recovery is None:
         return None
     origin = f"round {recovery.round} starts from the model of round {recovery.base.round}"
-    rate = f"{recovery.learning_rate_factor:g} times spec.training.learningRate"
+    rate = f"{recovery.learning_rate_factor:g} times the learning rate"
     return f"the training has diverged, so {origin}, with {rate}"
 
 

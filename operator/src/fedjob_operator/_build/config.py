@@ -168,7 +168,7 @@ def _training_at_start(job: FederatedJob, group: ClientGroup, index: int) -> Tra
     is_audited = group.external and group.training and group.training.batch_size
     if not depends_on_trainer and not is_audited:
         return None
-    same_in_all_rounds = {"seed": 0, "job_seed": 0, "learning_rate": training.learning_rate}
+    same_in_all_rounds = {"seed": 0, "job_seed": 0, "learning_rate": training.learning_rate, "rate_factor": 1.0}
     return training_config(job, round_number=1, index=index).model_copy(update=same_in_all_rounds)
 
 

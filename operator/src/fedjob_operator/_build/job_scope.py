@@ -75,7 +75,7 @@ def analysis_of(job: FederatedJob, pins: Pins) -> JobScope:
         min_sites=resolve.min_sites(spec),
         is_sampled=resolve.min_reports(spec) < resolve.num_clients(spec),
         other_clients=len(client_indices(job.status.layout)) - len(sites),
-        training=training.model_copy(update={"seed": 0, "job_seed": 0, "learning_rate": highest_rate}),
+        training=training.model_copy(update={"seed": 0, "job_seed": 0, "learning_rate": highest_rate, "rate_factor": 1.0}),
         # A job with an objective halves its learning rate if the training diverges.
         lowers_learning_rate=spec.objective is not None or not isinstance(schedule, resolve.ConstantSchedule),
         strategy=resolve.algorithm_name(spec),

@@ -13,7 +13,7 @@ def test_a_return_to_the_best_model_is_announced_once_and_stays_in_the_timeline(
     row = RecentRound(number=5, digest=chain_digest(5), committed_at=at(50))
     job = JOB.with_status(divergence=Divergence(recovery=recovery), recent_rounds=(row,)).build()
     text = "the training has diverged, so round 6 starts from the model of round 2,"
-    text += " with 0.5 times spec.training.learningRate"
+    text += " with 0.5 times the learning rate"
     assert notices(job, JOB.build().status) == [f"warning: {text}"]
     assert notices(job, job.status) == []
     assert timeline(job, [], [])[-1].text == text

@@ -63,10 +63,10 @@ def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     seed = training_seed(seed=job_seed, round_number=task.round, index=config.index)
     if task.seeds != {config.index: seed}:
         yield "the seeds do not follow from the job's"
-    rate = analysis.training.learning_rate
-    if analysis.lowers_learning_rate and task.config.learning_rate <= rate * _ROUNDING:
-        rate = task.config.learning_rate
-    approved = analysis.training.model_copy(update={"seed": seed, "job_seed": job_seed, "learning_rate": rate})
+    approved = analysis.training.model_copy(update={"seed": seed, "job_seed": job_seed})
+    if analysis.lowers_learning_rate and task.config.learning_rate <= approved.learning_rate * _ROUNDING:
+        lowered = {"learning_rate": task.config.learning_rate, "rate_factor": task.config.rate_factor}
+        approved = approved.model_copy(update=lowered)
     yield from setting_problems(approved, task.config, "training.")
     if (rule := task.sum_rule) is None:
         return

@@ -39,8 +39,8 @@ class _Access(NamedTuple):
 
     read: Callable[[], Any]
     write: Callable[[Any], object]
-    scramble: Callable[[], object] | None = None
-    """For a random generator: gives it a secret state."""
+    seed: Callable[[int | None], object] | None = None
+    """For a random generator: seeds it, with ``None`` secretly."""
     release: Callable[[], object] = tuple
     """Frees the state that `write` will replace, since a GPU may have no room for two."""
     values: Callable[[], Iterable[Any]] = tuple
@@ -109,12 +109,20 @@ class KeptObjects:
             digests = {}  # this object may share its state with a later one
             access.release()
             state = self._unpickled(stored, access.read, self._rates[name])
-            if access.scramble and (state is None or privacy_source()):
-                access.scramble()
+            if access.seed and (state is None or privacy_source()):
+                access.seed(None)
             else:
                 access.write(state)
         if self._carried:
             self._carried.schedules.apply_settings()
+
+    def reseed(self, job_seed: int) -> None:
+        """Mix a seed into those of the generators. Generators that are equal at two clients stay so."""
+        for access in self._accesses.values():
+            if access.seed:
+                state = access.read()
+                own = state.get_state().tolist() if hasattr(state, "get_state") else state  # PyTorch's pickles differ
+                access.seed(xxhash.xxh32_intdigest(dumps({"state": own, "seed": job_seed})))
 
     def with_weights(self, params: Params) -> list[str]:
         """Return the plain data that have changed, and hold what may be a copy or an average of a model's arrays."""
@@ -151,7 +159,7 @@ class KeptObjects:
     def _current(self, name: str) -> bytes:
         """Return an object's state. That of a generator of noise must not reach the disk."""
         access = self._accesses[name]
-        return self._pickled(name, None if access.scramble and privacy_source() else access.read())
+        return self._pickled(name, None if access.seed and privacy_source() else access.read())
 
     def _pickled(self, name: str, state: Any) -> bytes:
         try:
@@ -199,11 +207,15 @@ def _generator_access(item: Any) -> _Access | None:
     if isinstance(item, np.random.Generator):
         bits = item.bit_generator
         write = partial(setattr, bits, "state")
-        return _Access(lambda: bits.state, write, lambda: write(type(bits)().state))
+        return _Access(lambda: bits.state, write, lambda seed: write(type(bits)(seed).state))
     torch = sys.modules.get("torch")
     if torch and isinstance(item, torch.Generator):
-        return _Access(lambda: item, lambda stored: item.set_state(stored.get_state()), partial(_scrambled, item))
+        return _Access(lambda: item, lambda stored: item.set_state(stored.get_state()), partial(_seed_torch, item))
     return None
+
+
+def _seed_torch(generator: Any, seed: int | None) -> object:
+    return _scrambled(generator) if seed is None else generator.manual_seed(seed)
 
 
 def _rates_in(state: Any) -> dict[str, float]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Container, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from fnmatch import fnmatchcase
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
 import xxhash
@@ -17,6 +17,8 @@ from fedjob_client.trainer import Array, Params, check_shapes
 
 Finish: TypeAlias = Callable[[], Change]
 """Checks a training that has had examples, and returns its effect."""
+RATE_SETTINGS: Final = ("learning_rate", "rate_factor")
+"""A script that reads one of these lowers its rate itself after a divergence."""
 
 
 class Sharing(NamedTuple):

@@ -6,12 +6,12 @@ tensor with several names is in the job's model once; its further names are *ali
 
 import sys
 from collections.abc import Container, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Any, Final
 
 import torch
 
-from fedjob_client._instrumentation.watched_settings import WatchedConfig
+from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of
 from fedjob_client._scripts.messages import Change, Launch, ModelFacts
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client.errors import ArchitectureError, ScriptFaultError, TrainerError, _MisuseError
@@ -19,6 +19,7 @@ from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish, Sharing
 from fedjob_client.script._optimizers import parameters_of
 from fedjob_client.script._placement import fix_order_of_sums, gpu_problem
+from fedjob_client.script._schedules import slowed
 from fedjob_client.script._watch.census import Census, take_census
 from fedjob_client.script._watch.copies import CopyWatch
 from fedjob_client.script._watch.evaluations import EvaluationWatch
@@ -173,6 +174,7 @@ class ModuleModel:
         shared_names = {entry.name for entry in self._entries if entry.fate is roles.Fate.SHARED}
         shared = {name: value for name, value in tensors.items() if name in shared_names}
         needs_term = bool(config.proximal_mu)
+        factor = object.__getattribute__(config, "rate_factor")  # without counting as read
 
         def finish() -> Change:
             if needs_term and not term.was_added:
@@ -188,6 +190,7 @@ class ModuleModel:
 
         with (
             self.carried.schedules.following(config.round),
+            slowed(factor, reads_of(config)) if factor < 1 else nullcontext(),
             reproducible(),
             each_step(config, self._module.parameters(), shared) as term,
             ExitStack() as watch,

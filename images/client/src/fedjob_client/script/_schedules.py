@@ -14,9 +14,11 @@ from typing import Any, NamedTuple
 
 import torch
 from torch.optim.lr_scheduler import LambdaLR, LRScheduler, ReduceLROnPlateau
+from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 from fedjob_client.errors import ScriptFaultError
 from fedjob_client.script._keep import CHANGED_SETTING
+from fedjob_client.script._model import RATE_SETTINGS
 from fedjob_client.script._optimizers import optimizers_in, parameters_of, parts_of
 from fedjob_client.script._watch.census import Census
 
@@ -54,6 +56,26 @@ def without_steps() -> Iterator[None]:
     """Let a block move schedules on although their optimizers take no step."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", UserWarning)
+        yield
+
+
+@contextmanager
+def slowed(factor: float, reads: set[str]) -> Iterator[None]:
+    """Let all optimizers step at a share of their rates, unless the script has read the job's rate itself."""
+    own: dict[int, tuple[Any, Any]] = {}
+
+    def lower(optimizer: Any, *_: Any) -> None:
+        for group in optimizer.param_groups if reads.isdisjoint(RATE_SETTINGS) else ():
+            if group.get("lr") is not None and id(group) not in own:  # a wrapper shares the groups
+                own[id(group)] = optimizer, group["lr"]
+                group["lr"] = factor * group["lr"]
+
+    def restore(optimizer: Any, *_: Any) -> None:
+        for group in optimizer.param_groups:
+            if id(group) in own and own[id(group)][0] is optimizer:
+                _, group["lr"] = own.pop(id(group))
+
+    with register_optimizer_step_pre_hook(lower), register_optimizer_step_post_hook(restore):
         yield
 
 

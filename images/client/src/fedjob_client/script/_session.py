@@ -28,7 +28,7 @@ from fedjob_client.randomness import privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
-from fedjob_client.script._model import ArrayModel, ScriptModel, Sharing
+from fedjob_client.script._model import RATE_SETTINGS, ArrayModel, ScriptModel, Sharing
 from fedjob_client.script._pretrained import save_pretrained
 from fedjob_client.script._round import Figures, Round, checked_figures
 from fedjob_client.script._watch import faults
@@ -147,7 +147,7 @@ class _Session:
             self._client.column_order.adopt(request.columns)
         # Before the model is loaded, since a kept module may share tensors with it.
         self._kept.restore(request.kept, self._model.weights())
-        is_first = not request.kept and not self._has_trained
+        is_new = not request.kept
         request.kept.clear()  # frees their memory
         if request.training is None:
             result = self._evaluation(request)
@@ -155,7 +155,10 @@ class _Session:
             meter = PipedMeter(descriptor=launch().step_pipe)
             config = TrainConfig.model_construct(**request.training, on_epoch=meter.on_epoch)
             yield from self._rehearsal(request, config)
+            if is_new and launch().has_origin and not privacy_source():  # or it would repeat that job's batches
+                self._kept.reseed(config.job_seed)
             result = yield from self._training(request, config)
+            is_first = is_new and not self._has_trained
             self._has_trained = True
             # Without any state, a late start looks like a restart, after which a trained array may just be resting.
             if is_first and not self._rank and (request.round == 1 or result.kept or self._facts.description):
@@ -198,6 +201,9 @@ class _Session:
                 )
             num_examples, metrics = figures or (0, {})
             change = finish() if figures is None or num_examples else Change()
+        is_slowed = self._model.is_watched or not reads_of(config).isdisjoint(RATE_SETTINGS)
+        if given.rate_factor < 1 and num_examples and not is_slowed:
+            raise ScriptFaultError(faults.RATE_NOT_LOWERED)
         return StepResult(
             num_examples=num_examples,
             metrics=metrics,

@@ -39,6 +39,7 @@ from fedjob_protocol._codes.routes import (
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.query_api import QueryPlan
 from fedjob_protocol._privacy.credentials import range_name
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
 from fedjob_protocol.aggregator_api import FailureReport, ModelReference, RoundView
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
@@ -91,22 +92,22 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     Raises:
         pydantic.ValidationError: A parameter of the optimizer, of the schedule or of FedProx is invalid.
     """
-    training = training_of(job.spec, client_group(job, index))
+    group = client_group(job, index)
+    training = training_of(job.spec, group)
     mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # FedProx: Li et al., MLSys 2020, equation 2
-    rate = learning_rate(job.spec, round_number)
     recovery = job.status.divergence.recovery if job.status.divergence else None
-    if recovery and round_number >= recovery.round:
-        rate *= recovery.learning_rate_factor
+    factor = recovery.learning_rate_factor if recovery and round_number >= recovery.round else 1.0
     settings: dict[str, Any] = {}
     for name in TrainingSettings.model_fields:
         value = getattr(training, name)
         settings[name] = None if value is False else value  # stored approvals have no `false`
-    settings["learning_rate"] = rate
+    settings["learning_rate"] = learning_rate(job.spec, round_number) * factor
     return TrainingConfig(
         **settings,
         proximal_mu=mu,
         job_seed=job_seed(job),
         seed=training_seed(seed=job_seed(job), round_number=round_number, index=index),
+        rate_factor=factor if is_script(group.trainer) else 1.0,
     )
 
 

@@ -88,7 +88,7 @@ def variations(message):
 
 
 def _other(name, value):
-    if name == "delta":
+    if name in ("delta", "rate_factor"):
         return value / 2
     if name == "columns" and value:
         return [dict(value[0]) | {"categories": ["x"]}]

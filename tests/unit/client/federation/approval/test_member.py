@@ -81,7 +81,7 @@ async def test_a_schedule_may_only_lower_the_learning_rate(site):
         task = member.round(1, await begun(member))
         higher, lower = (task | {"config": task["config"] | {"learningRate": rate}} for rate in (0.11, 0.05))
         assert "learningRate is 0.11 instead of 0.1" in await member.refusal(higher)
-        await committed(member, lower)
+        await committed(member, lower | {"config": lower["config"] | {"rateFactor": 0.5}})
 
 
 @pytest.mark.slow

@@ -4,7 +4,9 @@ import pytest
 
 from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, Metric, RecentRound, Recovery
 from fedjob_operator._api.types import Phase
+from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.actions import OpenRound, StartTask
+from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.divergence import watched
 from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._core.steps.tasks import base_of_round, training_config
@@ -143,6 +145,13 @@ def test_the_learning_rate_stays_halved_and_later_rounds_begin_from_the_newest_m
     rates = [training_config(job, round_number=number, index=0).learning_rate for number in (3, 4, 5, 9)]
     assert rates == pytest.approx([0.8, 0.4, 0.4, 0.4])
     assert base_of_round(job, 6) == ModelReference(round=5, digest=chain_digest(5))
+
+
+def test_a_script_learns_the_factor_and_whether_its_job_has_an_origin():
+    model = {"name": "own", "initFrom": {"file": "model.npz"}}
+    job = minimising(divergence=recovered()).clients(2, trainer="train.py").having(model=model).build()
+    assert [training_config(job, round_number=number, index=0).rate_factor for number in (3, 4)] == [1, 0.5]
+    assert client_config(job, role=PodRole.CLIENT, index=0).has_origin
 
 
 def test_the_second_time_the_job_fails_and_the_best_model_is_kept():

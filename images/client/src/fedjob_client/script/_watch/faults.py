@@ -29,3 +29,7 @@ STALE_COPY: Final = (
     "the script uses a copy of its weights that it made before its loop, so without the model of initFrom; fill the "
     "copy within the loop, or list it in independent of script.rounds if it is meant to have the script's own weights"
 )
+RATE_NOT_LOWERED: Final = (
+    "the training has diverged, and without an optimizer of torch.optim, the job cannot lower the script's learning "
+    "rate; multiply that by epoch.config.rate_factor"
+)
