@@ -42,7 +42,7 @@ def ours(values: Any, parties: int) -> float:
             for index, party in enumerate(others, 1)
         ]
         began = time.perf_counter()
-        total = UpdateSum(context, rule, None, is_newton=False)
+        total = UpdateSum(context, rule, None)
         total.add(0, update)
         given = total.input()
         assert given is not None

@@ -52,7 +52,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, resulting_metrics
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.privacy import Privacy, privacy_of
 from fedjob_protocol._numerics.tensors import Block
 from fedjob_protocol._runtime.garbage import collector_paused

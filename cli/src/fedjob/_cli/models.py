@@ -11,7 +11,7 @@ from fedjob._results.models import check_has_model, choose_round, read_model
 from fedjob._results.source import Source
 from fedjob._results.verification import verification
 from fedjob._results.workload import FolderFormat, all_exports, workload_formats
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol.aggregator_api import PARENT_KEY, STATE_KEY, state_name
 
 

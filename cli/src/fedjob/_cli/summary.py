@@ -21,7 +21,7 @@ from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.state.clients import needs_evaluator
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.algorithm_results import result_lines
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._registry.model_traits import model_traits

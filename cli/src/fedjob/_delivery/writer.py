@@ -22,7 +22,7 @@ from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.results import JOB_VARIABLE, TARGET_VARIABLE, folder_text, receipt
 from fedjob_operator._api.types import ResultsState, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol._runtime.long_variables import long_variable

@@ -57,7 +57,7 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import server_config
 from fedjob_operator._core.state.clients import external_groups
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.parameters import training_problems
 from fedjob_protocol._codes import routes

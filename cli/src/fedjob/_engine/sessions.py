@@ -34,7 +34,7 @@ from fedjob_operator._api.status import resulting_metrics
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.rules import local_notes
 from fedjob_protocol._messages.registration import (

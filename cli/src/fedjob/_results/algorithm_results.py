@@ -4,7 +4,7 @@ from fedjob._results.source import Source
 from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol.algorithms import Result
 
 

@@ -36,7 +36,7 @@ from fedjob_operator._core.diagnostics.local_baseline import baseline_line
 from fedjob_operator._core.scheduling.disruptions import stop_message, stop_verdict
 from fedjob_operator._core.state.clients import clients_per_pod, indexed_title
 from fedjob_operator._core.state.conditions import is_finished
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.privacy import privacy_line
 from fedjob_protocol._codes.reasons import HEALTHY, Reason
 from fedjob_protocol._federation.jobs import Verdict

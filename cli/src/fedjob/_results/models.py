@@ -19,7 +19,7 @@ from fedjob._results.source import ResultSource
 from fedjob._results.workload import export_of
 from fedjob_operator._api.resolve import yields_model
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.state_dict import as_type, unpacked, with_aliases
 from fedjob_protocol._numerics.tensor_description import ModelDescription

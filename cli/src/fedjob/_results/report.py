@@ -6,7 +6,7 @@ from fedjob._results.source import ResultSource
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.lifecycle.delivery import as_complete
 from fedjob_operator._core.state.conditions import TERMINAL
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults

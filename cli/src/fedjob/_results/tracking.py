@@ -21,7 +21,7 @@ from fedjob._manifest.fields import fields_of
 from fedjob._observer import observed_thread, observer, warn
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50

@@ -26,7 +26,7 @@ from fedjob_operator._build.key_ids import has_ed25519
 from fedjob_operator._core.federation.projects import failure_for_researcher, request_of
 from fedjob_operator._core.state.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
 from fedjob_operator._core.state.observed import SharedReport
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._ports import Answer, CallError
 from fedjob_operator._report.sharing import result_files
 from fedjob_protocol._codes import routes

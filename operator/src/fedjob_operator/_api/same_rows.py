@@ -6,7 +6,6 @@ partition. Members have their data at their own sites, and each client generates
 
 import json
 from collections.abc import Iterator
-from pathlib import PurePosixPath
 from posixpath import normpath
 from typing import Final
 
@@ -115,7 +114,8 @@ def _has_files_by_pod(group: ClientGroup, data: DataSpec) -> bool:
 
 def _is_on_shared_volume(pod: Document, path: str) -> bool:
     mounts = [mount for container in entries(pod.get("containers")) for mount in entries(container.get("volumeMounts"))]
-    above = [mount.get("name") for mount in mounts if PurePosixPath(path).is_relative_to(str(mount.get("mountPath")))]
+    folders = ((mount.get("name"), normpath(str(mount.get("mountPath"))).rstrip("/")) for mount in mounts)
+    above = [name for name, folder in folders if f"{normpath(path)}/".startswith(f"{folder}/")]
     shared = [volume.get("name") for volume in entries(pod.get("volumes")) if _SHARED_VOLUMES.intersection(volume)]
     return bool(above) and all(name in shared for name in above)
 

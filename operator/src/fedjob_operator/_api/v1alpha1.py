@@ -141,13 +141,14 @@ class FederatedJob(Message):
         """
         job = cls.model_validate(document, by_alias=True, by_name=False)
         is_of_format_1 = bool(job.status.layout or job.status.volume) and job.status.accepted_by is None
-        if job.status.accepted_spec is None:
+        record = job.status.accepted_spec
+        if record is None:
             return job.model_copy(update={"spec": migrate(job.spec)}) if is_of_format_1 else job
         if is_of_format_1:
-            stored = FederatedJobSpec.model_validate_json(job.status.accepted_spec)
+            stored = FederatedJobSpec.model_validate_json(record)
             job = job.model_copy(update={"spec": as_begun(job.spec, stored)})
         spec, ignored_edits = spec_in_effect(
-            job.status.accepted_spec,
+            record,
             job.spec,
             job.status.phase,
             has_training_ended=training_end(job.status) is not None,
@@ -157,6 +158,6 @@ class FederatedJob(Message):
         job._ignored_edits = ignored_edits  # noqa: SLF001 - of this class
         if ignored_edits and has_ended(job.status):
             is_fixed = bool(job.status.layout or job.status.volume)
-            next_spec = spec_if_reopened(job.status.accepted_spec, job.spec, job.status.phase) if is_fixed else job.spec
+            next_spec = spec_if_reopened(record, job.spec, job.status.phase) if is_fixed else job.spec
             job._next_spec = next_spec  # noqa: SLF001 - of this class
         return job.model_copy(update={"spec": spec})

@@ -149,7 +149,7 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
         model_url: Where the server fetches it.
         **local: Instead of a URL: ``model_file``, and ``trainer_path`` as for `client_config`.
     """
-    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, **local)
+    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, has_pods=True, **local)
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
     if data.name == TABLE and data.parameters.get("recode"):
         # A site's own `recode` converts its units. Rows to predict need not have those, so only the job's rules apply.

@@ -17,7 +17,7 @@ from fedjob_operator._api.resolve import client_privacy, data_set_name, evaluati
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_name, needs_evaluator
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._numerics.tensors import Block, decode
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._registry.builtin import STRATEGIES

@@ -14,7 +14,7 @@ from typing import Final
 from fedjob_operator._api.examples import examples_kind
 from fedjob_operator._api.resolve import project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.routes import ROUNDS_PATH, model_path
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol.aggregator_api import RoundLog, RoundRecord

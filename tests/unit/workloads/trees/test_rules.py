@@ -8,8 +8,8 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._core.steps.divergence import watched
-from fedjob_operator._core.steps.stopping import resulting_model
 from tests.support.builders import a_job, chain_digest, record
 from tests.unit.operator.validation.test_privacy_rules import (
     AGE,

@@ -36,7 +36,6 @@ from fedjob_protocol._messages.client_api import (
     EvaluationView,
     non_finite_metrics,
 )
-from fedjob_protocol._messages.report_privacy import disclosed
 from fedjob_protocol._numerics.scores import NAMES
 from fedjob_protocol._numerics.tensor_description import description_of
 from fedjob_protocol._numerics.tensors import (
@@ -115,7 +114,6 @@ def evaluation(job: Loaded, site: SitePolicy, task: StepTask, outcome: Outcome, 
     not_finite = list(site.shown({name[:MAX_METRIC_NAME]: 0.0 for name in names}))
     has_known_sums = told.sums is not None and told.sums.keys() <= NAMES
     may_compare = job.config.baseline is not None and not job.config.keeps_comparison
-    report = TrainingReport(notices=told.notices)
     return EvaluationView(
         base=task.base,
         state=EvaluationState.DONE,
@@ -126,7 +124,6 @@ def evaluation(job: Loaded, site: SitePolicy, task: StepTask, outcome: Outcome, 
         message=NON_FINITE_METRICS + ", ".join(not_finite) if not_finite else None,
         sums=told.sums if told.sums and has_known_sums and allows_sums(job, site, told.sums) else None,
         meaning=without_names(told.meaning),
-        notices=disclosed(_report(report), job.config.privacy).notices,
         baseline=_baseline(job, site, told.baseline, tells_words=tells_words)
         if told.baseline and may_compare
         else None,

@@ -221,7 +221,7 @@ def _has_other_function(schedule: Any) -> bool:
     if not isinstance(schedule, LambdaLR):
         return False
     functions = zip(schedule.base_lrs, schedule.lr_lambdas, strict=True)
-    return [base * function(schedule.last_epoch) for base, function in functions] != schedule.get_last_lr()
+    return bool([base * function(schedule.last_epoch) for base, function in functions] != schedule.get_last_lr())
 
 
 def _differing(old: dict[str, Any], new: dict[str, Any]) -> set[str]:

@@ -19,8 +19,8 @@ from fedjob_operator._core.state.conditions import is_suspended
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.inventory import newest_aggregator
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodPhase, PodView, after
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._core.state.sites import active_view, hub_outage, with_federation
-from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import JobView

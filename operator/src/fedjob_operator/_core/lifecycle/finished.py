@@ -30,7 +30,7 @@ from fedjob_operator._core.state.inventory import (
     uninformed,
 )
 from fedjob_operator._core.state.observed import END_OF_TIME, MAX_MESSAGE, PodPhase, PodRole, after, earliest
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.reasons import NO_MODEL, RAISED, Reason
 from fedjob_protocol._codes.routes import model_path
 from fedjob_protocol._messages.client_api import Dismissal, ModelOrigin

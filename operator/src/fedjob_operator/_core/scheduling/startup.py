@@ -32,7 +32,7 @@ from fedjob_operator._core.state.conditions import (
 )
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import OriginSeen, after
-from fedjob_operator._core.steps.stopping import resulting_model
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import model_path

@@ -6,17 +6,13 @@ round. A job is complete after its last round, when ``spec.stop`` ends it early,
 
 from collections.abc import Mapping
 
-from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import (
     BestModel,
-    CommittedModel,
     FederatedJobStatus,
-    Metric,
 )
 from fedjob_operator._api.types import ObjectiveMode
-from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion
 from fedjob_protocol._codes.metric_names import foremost
@@ -61,20 +57,6 @@ def may_be_best(status: FederatedJobStatus, record: RoundRecord, problem: str | 
 def is_partial(problem: str | None) -> bool:
     """Return whether the problem of an evaluation is that answers are missing."""
     return bool(problem) and not non_finite_metrics(problem)
-
-
-def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
-    """Return the job's result, which every reader takes by default: the best model, or else the newest."""
-    status, objective = job.status, job.spec.objective
-    best = None if reversed_objective(job.spec) else status.best  # a stored job may have such an objective
-    if status.reason == Reason.DIVERGED:
-        return best
-    if best is None or traits(job.spec).stops_itself:
-        return status.model
-    # If the evaluations broke off while the model still improved, nothing shows that the newest is worse.
-    has_broken_off = any(row.evaluation_problem and not row.metrics for row in status.recent_rounds[-1:])
-    was_improving = objective is not None and Metric(name=objective.metric, value=best.value) in status.metrics
-    return status.model if has_broken_off and was_improving else best
 
 
 def usable_metrics(spec: FederatedJobSpec, metrics: Mapping[str, float]) -> dict[str, float]:

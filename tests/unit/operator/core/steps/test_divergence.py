@@ -7,8 +7,8 @@ from fedjob_operator._api.types import Phase
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._core.steps.divergence import watched
-from fedjob_operator._core.steps.stopping import resulting_model
 from fedjob_operator._core.steps.tasks import base_of_round, training_config
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS

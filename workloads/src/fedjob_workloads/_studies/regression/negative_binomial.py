@@ -22,7 +22,7 @@ from numpy.polynomial import Polynomial
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import basis_of
+from fedjob_protocol._numerics.estimability import Derivatives, basis_of
 from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 from fedjob_workloads._studies.consent import sent
@@ -31,7 +31,6 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import (
-    Derivatives,
     Estimates,
     Estimator,
     Likelihood,

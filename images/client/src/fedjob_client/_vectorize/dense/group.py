@@ -146,7 +146,7 @@ class DenseGroup:
         pauses = longest.epoch_ends if validate else []
         steps_taken = 0
         chunk_sums = []
-        validations = []
+        validations: list[dict[str, float]] = []
         for chunk in chunks(plans, width, self._model.dtype, pauses):
             losses, correct = descent.run(chunk, self._config.check_cancelled)
             chunk_sums.append(np.stack([losses, correct, chunk.counts]))
