@@ -28,7 +28,7 @@ WARNINGS: Final = {
         "CodeIncomplete": (
             "The pods lack submodules, files in Git LFS or broken links of [the commit](../operate/code.md)."
         ),
-        "DataChanged": "A client's files changed during the job.",
+        "DataChanged": "A client's files changed during the job. A study fails if a site reads them again.",
         "CodeChanged": "A client's code changed during the job.",
         "CodeDiffers": "A client's code differs from that of the other clients.",
         "TextsTruncated": "A pretrained model has truncated some texts at `maxLength`.",

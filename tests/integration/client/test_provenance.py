@@ -11,6 +11,7 @@ from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._core.diagnostics.status_warnings import with_warnings
 from fedjob_protocol._field_descriptions import field_descriptions
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
+from tests.integration.steering import running_first
 from tests.support.builders import a_job, record
 from tests.support.cohorts import COLUMNS, cohorts, study
 from tests.support.runs import Folder, fedjob, write_manifest
@@ -25,7 +26,7 @@ from fedjob_protocol._user_code.workspace import with_users_paths
 class Editing:
     def __init__(self, context):
         context.load_data()
-        self.site = context.group
+        self.site = context.group  # since 2020
 
     def init(self, seed):
         return {"w": np.zeros(1, np.float32)}
@@ -43,21 +44,48 @@ class Editing:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("privacy", [None, {"secureAggregation": {}, "columns": COLUMNS}], ids=["plain", "masked"])
-def test_a_job_without_claims_names_who_returns_with_another_file_or_code(tmp_path, privacy):
+def test_a_job_names_who_returns_with_another_file_and_keeps_its_code(tmp_path, privacy):
     job = study(tmp_path, cohorts(), parameters={"positive": [1]})
     job["spec"] |= {"rounds": 3, "model": {"name": "own"}, "strategy": {"weighting": "Uniform"}, "privacy": privacy}
     job["spec"] |= {"evaluation": {"modes": []}}
     for group in job["spec"]["clientGroups"]:
         group["trainer"] = "editing:Editing"
-    # Only the survey has seen the first file of south. North is merely killed.
+    # Only the survey has seen the first file of south. North is merely killed, and lake's copy keeps its code.
     for name, text in {"editing.py": TRAINER, "south-1": "south.csv", "north-1": "", "lake-3": "editing.py"}.items():
         (tmp_path / name).write_text(text)
-    done = fedjob("run", write_manifest(tmp_path, job), "--dir", "run", cwd=tmp_path, **{TEMPORARY_STATE_VARIABLE: "1"})
+    claims = {} if privacy else {TEMPORARY_STATE_VARIABLE: "1"}  # masks need a lasting folder
+    done = fedjob("run", write_manifest(tmp_path, job), "--dir", "run", cwd=tmp_path, **claims)
     assert done.returncode == 0, done.stdout + done.stderr
     warnings = Folder(tmp_path / "run").document()["status"]["warnings"]
     named = [(each["reason"], each["round"], re.findall("north|south|lake", each["message"])) for each in warnings]
-    assert named == [("DataChanged", 1, ["south"]), ("CodeChanged", 3, ["lake"])]
+    assert named == [("DataChanged", 1, ["south"])]
     assert all(each["message"] in done.stdout + done.stderr for each in warnings)
+
+
+CORRECTING = """
+import logging, os, pathlib
+
+def correct(record):
+    file = pathlib.Path(__file__).with_name("south.csv")
+    order = file.with_name("order")
+    if os.environ.get("FEDJOB_CLIENT_GROUP") == "south" and "summed over" in record.getMessage() and order.exists():
+        order.unlink()
+        file.write_text(file.read_text().replace("2020", "2021"))
+        os._exit(137)
+    return True
+
+logging.getLogger("fedjob_client._training.training").addFilter(correct)
+"""
+
+
+@pytest.mark.slow
+def test_a_regression_fails_if_a_site_returns_with_other_values_in_as_many_rows(tmp_path):
+    job = study(tmp_path, cohorts(), parameters={"positive": [1]})
+    job["spec"]["strategy"] = {"name": "Newton"}
+    (tmp_path / "order").touch()
+    done = fedjob("run", write_manifest(tmp_path, job), cwd=tmp_path, **running_first(tmp_path, CORRECTING))
+    assert done.returncode == 1
+    assert "a table has changed at south-1, so the results would mix two versions" in done.stdout + done.stderr
 
 
 def warned(file, field, rounds):

@@ -20,8 +20,10 @@ from fedjob_client._files import folders
 from fedjob_client.errors import TrainerError
 from fedjob_protocol._user_code import copies, listing
 from fedjob_protocol._user_code.workspace import Workspace, close_workspace, open_workspace
+from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.own_code import write_files
 from tests.unit.client.builders import a_config
+from tests.unit.client.lifecycle.test_provenance import tracked
 
 IMAGES = {f"images/{kind}/{number}.txt": "pixels" for kind in "ab" for number in range(4)}
 
@@ -283,3 +285,12 @@ def test_a_run_of_0_5_keeps_its_clients_files_and_its_outputs_are_no_inputs(home
         Path("cache").write_text("more")
     with as_client(workspace, 1):
         assert not Path("cache").exists()
+
+
+def test_a_cache_beside_the_data_is_no_change_of_them(home):
+    with as_client(opened(home, data=["data"]), data={"name": "own", "path": "data"}) as config:
+        tracker = tracked(config)
+        Path("data/cache").write_text("0")
+        assert tracker.added_to(TrainingReport(), 1).notices is None
+        (home / "data/rows.txt").write_text("other rows")
+        assert tracker.added_to(TrainingReport(), 2).notices == ("DataChanged",)

@@ -43,7 +43,6 @@ from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._numerics.halves import Halves, halves_among
 from fedjob_protocol._numerics.tensor_description import description_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
-from fedjob_protocol._records.provenance import Discrepancy
 from fedjob_protocol._steps.averaging import Averaging, as_algorithm
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
@@ -293,7 +292,7 @@ class Writer:
         discrepancies = self._provenance.discrepancies(self._store.log, attempt.folded.values())
         needs_unchanged_rows = traits.needs_all_sites and not traits.trains  # as a regression does
         if needs_unchanged_rows:
-            changed = discrepancies.get(Discrepancy.DATA_CHANGED, ())
+            changed = self._provenance.with_other_data
             sites = [participant.name for participant in spec.participants if participant.client in changed]
             self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
         totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
@@ -320,12 +319,15 @@ class Writer:
         self._states.check(self._store.log, reports)
 
     def _check_rows(self, rows: int, changed: list[str]) -> None:
-        """Refuse another number of rows than the survey found before round 1; ``changed`` names the suspected sites."""
+        """Refuse other rows than the survey found before round 1; ``changed`` names the sites with other files."""
         surveyed = self._store.log.surveyed_rows()
         if surveyed is not None and surveyed != rows:
             change = f"the sites have {rows} rows, but had {surveyed} in the data check"
             where = f" at {shortened(changed, 5)}" if changed else ""
             raise AlgorithmError(f"{change}: a table has changed{where}; start a new job")
+        if changed:
+            change = f"a table has changed at {shortened(changed, 5)}"
+            raise AlgorithmError(f"{change}, so the results would mix two versions of it; start a new job")
 
     def _commit(self, attempt: Attempt, term: int | None) -> RoundRecord:
         started = time.monotonic()

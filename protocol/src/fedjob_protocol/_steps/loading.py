@@ -23,7 +23,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._registry.builtin import STRATEGIES, implementation
 from fedjob_protocol._registry.references import module_of, traits_line
 from fedjob_protocol._steps.averaging import as_algorithm
-from fedjob_protocol._steps.parameters import ParameterError, construct, field_errors, takes_dict
+from fedjob_protocol._steps.parameters import ParameterError, construct, field_errors
 from fedjob_protocol._steps.tracebacks import located
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.algorithms import Algorithm
@@ -153,10 +153,7 @@ def _custom(settings: StrategySettings) -> Strategy | Algorithm:
     entry = None if module_of(name) else _entry_point(name)
     try:
         factory: Any = entry.load() if entry else import_class(name)
-        is_algorithm = isinstance(factory, type) and issubclass(factory, Algorithm)
-        # The factory of a strategy's entry point may take all parameters as one dict. Others take keywords.
-        wants_dict = entry is not None and not is_algorithm and takes_dict(factory)
-        strategy: Strategy | Algorithm = factory(parameters) if wants_dict else construct(factory, parameters)
+        strategy: Strategy | Algorithm = construct(factory, parameters)
         _check_kind(strategy)
     except Refusal:
         raise

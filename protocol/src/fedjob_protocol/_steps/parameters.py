@@ -58,25 +58,6 @@ def construct(kind: Any, parameters: Mapping[str, Any]) -> Any:
     return kind(**converted)
 
 
-def takes_dict(factory: Any) -> bool:
-    """Return whether the factory of an entry point takes all parameters as one dict, as in earlier releases.
-
-    It does if it can be called with one argument, unless that argument's default or annotation shows a single value.
-    So ``make(settings)`` gets the dict, but ``make(rate: float)`` does not.
-    """
-    try:
-        declared = signature(factory)
-        (name,) = declared.bind({}).arguments  # the argument that a dict would be passed as
-    except TypeError:
-        return False
-    except ValueError:  # compiled code has no signature
-        return True
-    scalars = {bool, int, float, str}
-    default_type = type(declared.parameters[name].default)
-    annotation = _annotations(factory).get(name)
-    return default_type not in scalars and annotation not in scalars
-
-
 def field_errors(error: ValidationError, *path: str) -> str:
     """Return the errors of parameters in one line."""
     lines = []

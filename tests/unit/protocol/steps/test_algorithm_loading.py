@@ -109,9 +109,9 @@ def test_a_wrong_class_is_refused(name, message):
         load(StrategySettings(name=name, parameters={"rate": 1}))
 
 
-def test_a_released_entry_point_gets_a_dict_and_no_traits():
+def test_an_entry_point_gets_keywords_and_no_traits():
     settings = StrategySettings(name="Largest", parameters={"options": 1})
-    assert load(settings).options == {"options": 1}
+    assert load(settings).options == 1
     assert with_traits(settings) == settings
 
 

@@ -71,5 +71,5 @@ def is_manifest(path: Path) -> bool:
 
     It may be a Secret, or the job itself, which tells of other sites and must not change the digest of the code.
     """
-    content = b"" if path.suffix == ".py" else path.read_bytes()
+    content = b"" if path.suffix == ".py" else path.read_bytes().replace(b"\0", b"")  # it may be UTF-16
     return all(re.search(rb"""\b%s["']? *:""" % key, content) for key in (b"apiVersion", b"kind"))

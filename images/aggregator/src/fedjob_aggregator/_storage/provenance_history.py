@@ -5,7 +5,7 @@ of the same *scope*, such as one class, can be compared. Each commit stores the 
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
 from fedjob_aggregator._storage.round_log import RoundLogFile
@@ -27,6 +27,13 @@ class ProvenanceHistory:
         # Ordered sets of the clients whose fingerprints have changed since.
         self._new_data: dict[int, None] = {}
         self._new_code: dict[int, None] = {}
+        self._edited: dict[int, None] = {}
+        """The clients whose files have changed after they were read."""
+
+    @property
+    def with_other_data(self) -> Collection[int]:
+        """The clients that have started again with other data, as of the last call of `discrepancies`."""
+        return self._new_data
 
     def discrepancies(self, log: RoundLogFile, contributors: Iterable[Contribution]) -> dict[str, tuple[int, ...]]:
         """Return the clients with each kind of discrepancy, for the record of the next round."""
@@ -37,7 +44,7 @@ class ProvenanceHistory:
         self._next_round = log.last_round + 1
         self._note_round(contributors)
         clients = {
-            Discrepancy.DATA_CHANGED: self._new_data,
+            Discrepancy.DATA_CHANGED: self._new_data | self._edited,
             Discrepancy.CODE_CHANGED: self._new_code,
             Discrepancy.CODE_DIFFERS: dict.fromkeys(self._with_other_code()),
         }
@@ -53,7 +60,7 @@ class ProvenanceHistory:
         for item in sorted(contributors, key=lambda item: item.client):
             self._note(item.client, item)
             if Notice.DATA_CHANGED in (item.notices or ()):
-                self._new_data[item.client] = None
+                self._edited[item.client] = None
 
     def _note(self, client: int, reported: Provenance) -> None:
         """Remember a client's first fingerprints, and mark it if later ones differ."""

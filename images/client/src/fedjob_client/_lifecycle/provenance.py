@@ -36,6 +36,7 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol._user_code.settings import entry_modules
+from fedjob_protocol._user_code.workspace import with_users_paths
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
 
@@ -79,7 +80,7 @@ class ProvenanceTracker:
         """Replace the paths by those that were read: local copies, and some or all images that a table names."""
         stride = len(paths) // MAX_LISTED_FILES + 1
         sample = [*paths[:2], *paths[2::stride]]  # the first two may be the tables for training and test
-        roots = [Path(path) for path in sample]
+        roots = [*map(_users_file, sample)]
         if not self._is_settled and roots != self._roots:
             self._roots = roots
             self._files = None
@@ -181,7 +182,12 @@ class ProvenanceTracker:
 
 def _data_paths(data: DataConfig) -> list[Path]:
     test_paths = [data.parameters.get(name) for name in TEST_PATHS]
-    return [Path(path) for path in (data.path, *test_paths) if path and isinstance(path, str)]
+    return [_users_file(path) for path in (data.path, *test_paths) if path and isinstance(path, str)]
+
+
+def _users_file(path: str) -> Path:
+    """Look at the user's data rather than at this process's copy, where a trainer's caches would count as changes."""
+    return Path(with_users_paths(str(Path(path).absolute())))
 
 
 def _reading_rules(config: ClientConfig) -> dict[str, object]:

@@ -14,7 +14,7 @@ from copy import deepcopy
 from functools import lru_cache
 from itertools import product
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import yaml
 from pydantic import ValidationError
@@ -38,12 +38,19 @@ from fedjob_protocol.wire import printable
 _log = logging.getLogger(__name__)
 
 
+_NEVER_BLANK: Final = {
+    2: {"metrics", "epochsPerRound", "stepsPerRound", "jobs"},
+    3: {"group", "groupPattern", "split"},
+}
+"""By their depth, the keys whose forgotten value would drop a protection."""
+
+
 class PolicyLoader(BoundedLoader):
     """Keeps PyYAML's scalars: by the rules of manifests, ``label: y`` would be a boolean."""
 
     @override
     def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
-        """Refuse a repeated key, which would drop a rule. Read a bare ``statistics:`` as ``{}``, unlike ``null``."""
+        """Refuse a repeated or blank key that would drop a rule. A bare ``statistics:`` is ``{}``, unlike ``null``."""
         node = super().compose_mapping_node(anchor)
         lines: dict[str, int] = {}
         for position, (key, value) in enumerate(node.value):
@@ -53,6 +60,8 @@ class PolicyLoader(BoundedLoader):
                 fail_at(key, f'"{key.value}" is given twice; the first is in line {lines[key.value]}')
             lines[key.value] = key.start_mark.line + 1
             is_bare = value.value == "" and value.tag == "tag:yaml.org,2002:null"
+            if value.value == "" and key.value in _NEVER_BLANK.get(self._depth, ()):
+                fail_at(key, f'"{key.value}" has no value; give it one, or remove the line')
             is_top_level = self._depth == 1
             if is_top_level and key.value == "statistics" and is_bare:
                 node.value[position] = key, yaml.MappingNode(self.DEFAULT_MAPPING_TAG, [])
