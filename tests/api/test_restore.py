@@ -151,4 +151,4 @@ def test_the_guide(cluster, home, tmp_path):
         assert before["model"]["digest"] in run(read)
         run(go_on)
     longer, calm = cluster.status(home, "longer"), fedjob.Job.from_dict(document).replace(rounds=30).run(tmp_path / "r")
-    assert (longer["volume"]["round"], longer["model"]["digest"]) == (12, calm.digest)
+    assert (longer["volume"]["round"], longer["model"]["digest"]) == (12, calm.status.model.digest)

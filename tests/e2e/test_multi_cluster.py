@@ -235,7 +235,7 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
     sites_cluster.on_node("rm", f"{north.folder}/hold")
     assert digest_of(kubectl, "lesions") == undisturbed
     assert_nothing_is_left(north, south)
-    coordinate(kubectl, home, "model", "pull", "lesions", "--file", "model.safetensors")
+    coordinate(kubectl, home, "model", "pull", "lesions", "--checkpoint=final", "--file", "model.safetensors")
     assert f"sha256:{hashlib.sha256((home / 'model.safetensors').read_bytes()).hexdigest()}" == undisturbed
 
     # The second job needs no person, and loses an agent within a round.

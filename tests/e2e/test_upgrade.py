@@ -80,7 +80,7 @@ def test_an_upgrade_loses_no_job(released, kubectl, installation, tmp_path):
 
     wait = partial(kubectl.wait_for_job, seconds=JOB_SECONDS)
     kubectl.apply(digits("finished", rounds=2, clients=2))
-    finished = wait("finished", is_complete, "Complete")["model"]["digest"]
+    finished = wait("finished", is_complete, "Complete")["best"]["digest"]
     for name, spec in SPECS.items():
         kubectl.apply(digits(name, rounds=MANY_ROUNDS, **spec))
     (tmp_path / "counter.py").write_text(COUNTER)

@@ -43,7 +43,7 @@ def test_early_stopping_gives_the_best_forest_which_can_be_applied_and_continued
     chances = np.array(ask(tmp_path, "predict", "run", "--checkpoint", "best", "--inputs", test)["probabilities"])[:, 1]
     assert done.rounds()[best].metrics["auc"] == pytest.approx(roc_auc_score(new["ill"], chances))
     np.testing.assert_allclose(by_xgboost(tmp_path, test, "--checkpoint", "best"), chances, atol=1e-6)
-    assert ask(tmp_path, "model", "show", "run")["forest"]["trees"] == last
+    assert ask(tmp_path, "model", "show", "run")["forest"]["trees"] == best
 
     first = tmp_path / ask(tmp_path, "model", "pull", "run")["path"]
     job = trees(tmp_path, {"hill": cohort(7)}, {}, rounds=2)
