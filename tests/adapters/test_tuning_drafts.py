@@ -53,12 +53,14 @@ def test_a_federation_drafts_a_job_for_the_base_that_its_sites_list(tmp_path, mo
     assert spec.client_groups[0].external.federation == "heart"
 
 
-@pytest.mark.parametrize(("trained", "group"), [(60, "patient_id"), (61, None)])
-@pytest.mark.filterwarnings("ignore:.*column 'patient_id' repeats")
-def test_a_draft_names_the_patient_unless_the_split_parts_one(tmp_path, trained, group):
+def test_a_draft_names_the_patient_and_refuses_a_split_that_parts_one(tmp_path):
     labelled_texts(tmp_path)
-    sides = ["train"] * trained + ["test"] * 30
-    rows = [{"text": f"t{at}", "ill": at % 2, "patient_id": at // 3, "split": side} for at, side in enumerate(sides)]
-    job = fedjob.Job.from_texts(jsonl(tmp_path / "notes.jsonl", rows), base="./base", label="ill", clients=2)
-    assert job.spec.data.parameters.get("group") == group
-    assert ("on both sides" in str(job.notes)) == (group is None)
+
+    def draft(trained):
+        sides = enumerate(["train"] * trained + ["test"] * 30)
+        rows = [{"text": f"t{at}", "ill": at % 2, "patient_id": at // 3, "split": side} for at, side in sides]
+        return fedjob.Job.from_texts(jsonl(tmp_path / "notes.jsonl", rows), base="./base", label="ill", clients=2)
+
+    assert draft(60).spec.data.parameters["group"] == "patient_id"
+    with pytest.raises(fedjob.FedjobError, match="on both sides"):
+        draft(61)

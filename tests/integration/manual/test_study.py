@@ -116,18 +116,16 @@ def test_the_example_of_a_prediction_has_its_report_and_its_model(tmp_path):
     )
 
     report = json.loads((folder / "study.json").read_text())
-    terms = {item["term"]: item for item in report["coefficients"]}
-    assert " ".join(terms) == "Age Sex=male BMI Smoking=former Smoking=never Diabetes Creatinine (intercept)"
-    assert list(terms["Age"]) == ["term", "estimate", "standardError", "low", "high", "p"]
-    assert terms["Smoking=never"]["high"] < 0 < terms["Diabetes"]["low"]
+    assert report["coefficients"] == []
     assert report["metrics"]["overall"]["auc"] > 0.7
     assert list(report["metrics"]["sites"]) == ["north", "south", "east", "west"]
     assert sum(group["rows"] for group in report["calibration"]) == report["rows"][1]["overall"]["count"] == 450
     assert report["title"].lower().endswith(" = yes")
-    assert "intervals too narrow" in report["methods"]
+    assert "no effects are reported" in report["methods"]
     assert f"digest: {report['digest']}" in output
     lines = list(csv.reader((folder / "study.csv").read_text("utf-8-sig").splitlines()))
-    assert ["coefficients", "(intercept)", "", "", "estimate", str(terms["(intercept)"]["estimate"])] in lines
+    sections = {line[0] for line in lines}
+    assert ("metrics" in sections, "coefficients" in sections) == (True, False)
 
     written = (folder / "study-report.html").read_text("utf-8")
     assert report["methods"] in html.unescape(written)

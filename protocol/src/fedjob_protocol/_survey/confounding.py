@@ -45,7 +45,7 @@ def confounded(survey: TableSurvey, state: State, sums: Mapping[str, Floats]) ->
         return None
     if preparation.class_weights and preparation.has_clusters:  # the variance then has no sums over single rows
         return None
-    if filled_columns(survey.sites):  # the model reports no effects
+    if filled_columns(survey.sites):  # the model only predicts
         return None
     if len(sites) < 2 or all(site.is_partition for site in sites):
         return None

@@ -15,7 +15,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._survey import mismatches
 from fedjob_protocol._survey.open_label import needs_values
-from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import (
@@ -65,8 +65,12 @@ def pool(sites: Sequence[SurveyedSite], model: str | None) -> tuple[TableSurvey,
     preparation = None
     columns = [column for column in by_column(sites).values() if not is_left_out(column)]
     if not findings.errors and len(columns) <= MAX_COLUMNS:
-        has_clusters = model_traits(model).is_regression and any(site.summary.patient_rows for site in sites)
-        facts = {"width": sites[0].summary.width, "has_clusters": has_clusters}
+        is_regression = model_traits(model).is_regression
+        facts = {
+            "width": sites[0].summary.width,
+            "has_clusters": is_regression and any(site.summary.patient_rows for site in sites),
+            "only_predicts": is_regression and bool(filled_columns(sites)),
+        }
         preparation = _preparation(sites, columns, model).model_copy(update=facts)
         is_table = not preparation.design.data_set
         needs_inputs = is_table and preparation.design.outcome is not Outcome.NONE

@@ -72,6 +72,8 @@ class Preparation(Answer):
     Missing values are not filled."""
     has_clusters: bool = Field(default=False, exclude_if=is_absent)
     """True for a regression in which some patients have several rows."""
+    only_predicts: bool = Field(default=False, exclude_if=is_absent)
+    """True for a regression with filled gaps, whose report has no effects."""
 
     @property
     def has_robust_errors(self) -> bool:

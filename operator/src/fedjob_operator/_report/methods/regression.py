@@ -19,10 +19,10 @@ from fedjob_protocol._tables.summary import Basis, ColumnSummary
 
 
 def reports_effects(results: JobResults) -> bool:
-    """Return whether the job is a regression on values that were all observed."""
+    """Return whether the job is a regression on observed values, or a stored one whose report has had effects."""
     if not results.regression or results.preparation is None:
         return False
-    return not filled_columns(results, results.preparation)
+    return not (results.preparation.only_predicts and filled_columns(results, results.preparation))
 
 
 def caveats(results: JobResults) -> Iterator[str]:
@@ -42,8 +42,10 @@ def limitations(results: JobResults) -> Iterator[str]:
         return
     if filled := filled_columns(results, results.preparation):
         cause = f"Missing values in {shortened(filled, 8)} were filled, which biases the coefficients"
-        yield f"{cause}. So the model serves only for prediction, and no effects are reported."
-        return
+        if not reports_effects(results):
+            yield f"{cause}. So the model serves only for prediction, and no effects are reported."
+            return
+        yield f"{cause}, and makes their intervals too narrow."
     spec = results.job.spec
     fit = results.final.fit
     if spec.privacy and spec.privacy.differential:

@@ -133,6 +133,8 @@ def _with_patients(
     try:
         rehearsal = _rehearse(proposed, folder)
     except DataError as error:
+        if rehearsal.survey.errors:  # these would only ask for the group
+            raise
         return document, rehearsal, [f"data.parameters.group is not set, since with {quoted} the job fails: {error}"]
     reason = "patients seem to have several examples, which then stay together"
     return proposed, rehearsal, [f"data.parameters.group is {quoted}, as {reason}"]
