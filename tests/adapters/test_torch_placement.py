@@ -11,7 +11,7 @@ import torch
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch import _device as device
 from fedjob_client.trainer import TrainConfig
-from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE
+from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
 from fedjob_protocol.config import Device, Role
 from tests.unit.client.builders import a_context
 
@@ -62,14 +62,6 @@ def test_ranks_take_only_the_gpus_that_the_client_has_asked_for(own, selected, m
 def test_a_claim_starts_no_ranks_on_the_cpu(own, selected, monkeypatch):
     monkeypatch.setenv(GPUS_VARIABLE, "visible")
     assert len(device.rank_devices(own(device=Device.CPU).device)) == 1
-
-
-def test_the_released_functions_give_the_first_of_a_clients_gpus(selected, monkeypatch):
-    released = import_module("fedjob_client._gpu")
-    assert released.gpu_slot() is None
-    monkeypatch.setenv(SLOT_VARIABLE, "0")
-    assert released.gpu_slot() == released.own_ordinal() == 0
-    assert str(device.choose_device(Device.GPU, released.gpu_slot)[0]) == "cuda:0"
 
 
 def test_stored_tensors_of_another_gpu_are_loaded_to_the_own_gpu(monkeypatch):

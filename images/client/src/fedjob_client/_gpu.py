@@ -22,8 +22,7 @@ from fedjob_client.errors import (
     SettingsError,
     one_line,
 )
-from fedjob_protocol._runtime.gpu_driver import LIBRARY as LIBRARY  # noqa: PLC0414 - released here
-from fedjob_protocol._runtime.gpu_driver import visible_gpus
+from fedjob_protocol._runtime.gpu_driver import LIBRARY, visible_gpus
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
 
 _SUCCESS: Final = 0

@@ -59,7 +59,7 @@ def test_more_classes_than_the_kernels_take_are_refused(monkeypatch):
     monkeypatch.setattr(choice, "check_gpu", lambda: None)
     many = a_classification(classes=129)
     with pytest.raises(SettingsError, match="at most 128 classes, and the data have 129"):
-        choice.gpu_training(Device.GPU, SoftmaxRegression(), many.train, many.num_classes)
+        choice.choose_training(Device.GPU, SoftmaxRegression(), many.train, many.num_classes)
 
 
 def test_an_evaluator_always_uses_the_cpu():
@@ -76,8 +76,8 @@ def test_kernels_that_do_not_run_are_named_before_the_job_starts(monkeypatch):
 
     monkeypatch.setattr("fedjob_client._cuda.gradient.try_out", fails)
     with pytest.raises(GpuUnavailableError, match="the GPU does not work: nvvm: no such architecture"):
-        choice.gpu_training(Device.GPU, SoftmaxRegression(), data.train, data.num_classes)
-    assert choice.gpu_training(Device.AUTO, SoftmaxRegression(), data.train, data.num_classes) is None
+        choice.choose_training(Device.GPU, SoftmaxRegression(), data.train, data.num_classes)
+    assert choice.choose_training(Device.AUTO, SoftmaxRegression(), data.train, data.num_classes)[0] is None
 
 
 def test_a_missing_gpu_package_gives_an_install_hint(monkeypatch):

@@ -109,12 +109,6 @@ def _kernel_problem() -> str | None:
     return None
 
 
-def gpu_training(device: Device, model: Model, train: Split, classes: int | None) -> TrainOnGpu | None:
-    """Return the training of `choose_training`."""
-    training, _ = choose_training(device, model, train, classes)
-    return training
-
-
 def choose_training(
     device: Device, model: Model, train: Split, classes: int | None
 ) -> tuple[TrainOnGpu | None, str | None]:
