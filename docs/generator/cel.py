@@ -25,17 +25,16 @@ class Validation:
     """The field that the error names, relative to the object of the rule: ``.roundPolicy.minReports``."""
     reason: str = INVALID
     """Kind of the error: one of the constants above."""
-    spares_stored: bool = False
-    """Whether a stored job that breaks the rule stays writable, because an earlier release accepted it."""
+    exempt: str | None = None
+    """A condition on ``oldSelf`` for the stored jobs that stay writable, because an earlier release accepted them."""
 
     def entry(self) -> dict[str, Any]:
         """Return the entry in CRD format."""
         place = {"fieldPath": self.field} if self.field else {}
         wording = {"messageExpression": self.message_expression} if self.message_expression else {}
         rule: dict[str, Any] = {"rule": self.rule}
-        if self.spares_stored:
-            was_broken = f"oldSelf.hasValue() && !({self.rule.replace('self.', 'oldSelf.value().')})"
-            rule = {"rule": f"{self.rule} || {was_broken}", "optionalOldSelf": True}
+        if self.exempt:
+            rule = {"rule": f"{self.exempt} || {self.rule}", "optionalOldSelf": True}
         return {**rule, "message": self.message, **wording, "reason": self.reason, **place}
 
 

@@ -372,6 +372,8 @@ _PRIVACY: Final = (
     ),
 )
 
+_STORED: Final = "oldSelf.hasValue()"
+"""Exempts all stored jobs from a rule about immutable fields."""
 _SPEC: Final = (
     Validation(
         rule=f"self.serve.replicas == 0 || self.clientGroups.size() == 0 || !{_has_script('self.clientGroups[0]')}",
@@ -384,20 +386,20 @@ _SPEC: Final = (
         message=NO_WEIGHT_RATIO,
         field=".strategy.maxWeightRatio",
         reason=FORBIDDEN,
-        spares_stored=True,
+        exempt=_STORED,
     ),
     Validation(
         rule="self.model.exclude.size() == 0 || self.evaluation.modes.size() < 2 && "
         "!(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)",
         message=NO_PERSONAL_EVALUATOR,
         field=".evaluation.modes",
-        spares_stored=True,
+        exempt=_STORED,
     ),
     Validation(
         rule="self.model.exclude.size() == 0 || self.serve.replicas == 0",
         message=NO_PERSONAL_SERVERS,
         field=".serve.replicas",
-        spares_stored=True,
+        exempt=f"{_STORED} && oldSelf.value().serve.replicas > 0",
     ),
     *(
         Validation(
@@ -405,7 +407,7 @@ _SPEC: Final = (
             f"!self.objective.metric.matches('{pattern}')",
             message=f"selects the worst model by this metric; set spec.objective.mode to {mode}",
             field=".objective.mode",
-            spares_stored=True,
+            exempt=_STORED,
         )
         for mode, pattern in USUAL_NAMES.items()
     ),
