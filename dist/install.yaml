@@ -2143,46 +2143,37 @@ spec:
                 and clientPods PerRound do not tell; use spec.strategy.maxExamples
               optionalOldSelf: true
               reason: FieldValueForbidden
-              rule: '!has(self.strategy.maxWeightRatio) || self.strategy.weighting
-                != ''Examples'' || self.clientPods != ''PerRound'' && !self.clientGroups.exists(g,
-                (has(g.trainer) && !g.trainer.contains('':''))) || oldSelf.hasValue()
-                && !(!has(oldSelf.value().strategy.maxWeightRatio) || oldSelf.value().strategy.weighting
-                != ''Examples'' || oldSelf.value().clientPods != ''PerRound'' && !oldSelf.value().clientGroups.exists(g,
-                (has(g.trainer) && !g.trainer.contains('':''))))'
+              rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting
+                != 'Examples' || self.clientPods != 'PerRound' && !self.clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains(':')))
             - fieldPath: .evaluation.modes
               message: the evaluator lacks the personal layers of model.exclude; set
                 it to [Clients]
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: self.model.exclude.size() == 0 || self.evaluation.modes.size()
+              rule: oldSelf.hasValue() || self.model.exclude.size() == 0 || self.evaluation.modes.size()
                 < 2 && !(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)
-                || oldSelf.hasValue() && !(oldSelf.value().model.exclude.size() ==
-                0 || oldSelf.value().evaluation.modes.size() < 2 && !(has(oldSelf.value().evaluation.data)
-                && 'Evaluator' in oldSelf.value().evaluation.modes))
             - fieldPath: .serve.replicas
               message: must be 0, since servers lack the personal layers of model.exclude;
                 use `fedjob model pull --client`
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: self.model.exclude.size() == 0 || self.serve.replicas == 0 ||
-                oldSelf.hasValue() && !(oldSelf.value().model.exclude.size() == 0
-                || oldSelf.value().serve.replicas == 0)
+              rule: oldSelf.hasValue() && oldSelf.value().serve.replicas > 0 || self.model.exclude.size()
+                == 0 || self.serve.replicas == 0
             - fieldPath: .objective.mode
               message: selects the worst model by this metric; set spec.objective.mode
                 to Max
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: '!has(self.objective) || self.objective.mode == ''Max'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$'')
-                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode
-                == ''Max'' || !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$''))'
+              rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode
+                == 'Max' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(accuracy|acc|auc|r2|f1|concordance|sensitivity|specificity|precision|recall|dice)$')
             - fieldPath: .objective.mode
               message: selects the worst model by this metric; set spec.objective.mode
                 to Min
               optionalOldSelf: true
               reason: FieldValueInvalid
-              rule: '!has(self.objective) || self.objective.mode == ''Min'' || !self.objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$'')
-                || oldSelf.hasValue() && !(!has(oldSelf.value().objective) || oldSelf.value().objective.mode
-                == ''Min'' || !oldSelf.value().objective.metric.matches(''^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$''))'
+              rule: oldSelf.hasValue() || !has(self.objective) || self.objective.mode
+                == 'Min' || !self.objective.metric.matches('^(clients/)?((eval|val|valid|validation|test)[_/])?(loss|mae|mse|rmse|perplexity)$')
             - fieldPath: .clientGroups
               message: a project covers only the rows of its sites; remove the other
                 groups
