@@ -17,6 +17,7 @@ class Forgetting:
 
     def __init__(self, context):
         self.index = context.index
+        _ = context.data.partition  # the builders' jobs have one, and would fail if it were not read
         self.num_examples = 40 if self.index < 3 else 10
 
     def init(self, seed):

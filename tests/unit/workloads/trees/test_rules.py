@@ -78,7 +78,11 @@ def test_a_trainer_and_a_strategy_of_the_user_keep_the_names_that_trees_have():
         ({"evaluation": {"gpus": 1}}, "evaluation.gpus", "remove gpus"),
         ({"roundPolicy": {"clientsPerRound": 1}}, "roundPolicy.clientsPerRound", "all clients"),
         (clients(3, maxReplicas=4), "clientGroups", "all clients"),
-        ({"data": {"name": "csv", "path": "a.csv"}}, "clientGroups[0].data", "set spec.data.name to table"),
+        (
+            {"data": {"name": "csv", "path": "a.csv", "partition": {"scheme": "IID"}}},
+            "clientGroups[0].data",
+            "set spec.data.name to table",
+        ),
         (table(RECORDS, "trees", positive=[1]), "strategy.name", "another model"),
         (table(SUMS, "trees"), "data.parameters.classes", "list the label in numeric"),
     ],

@@ -50,6 +50,7 @@ def a_study(formula, *, study=None, **changes):
 
 DIGEST = f"sha256:{'1' * 64}"
 OTHER_VALUES = {
+    "same_rows": "another client reads them",
     **dict.fromkeys(["code", "init_from", "model_digest"], DIGEST),
     **dict.fromkeys(["path", "trainer_path", "model_file"], "elsewhere"),
     **dict.fromkeys(["max_train_samples", "max_test_samples", "epochs", "hosts", "gradient_accumulation"], 2),
