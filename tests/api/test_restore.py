@@ -72,7 +72,8 @@ def test_one_of_two_jobs_gets_a_claim_and_only_after_its_holder(cluster, home):
 
 
 def a_job_with_state(name, **spec):
-    return a_job(name, model={"name": "mlp", "parameters": {"hiddenSizes": [4]}, "exclude": ["?2"]}, **spec)
+    model = {"name": "mlp", "parameters": {"hiddenSizes": [4]}, "exclude": ["?2"]}
+    return a_job(name, model=model, data={"name": "digits", "partition": {"scheme": "Dirichlet", "alpha": 5}}, **spec)
 
 
 def state_claims(cluster, home):
@@ -105,6 +106,15 @@ def test_the_claims_of_clients_are_deleted_with_the_model(cluster, home):
     assert len(state_claims(cluster, home)) == 2
     cluster.delete(home, "j")
     wait_until(lambda: not cluster.leftovers(home, [CLAIMS]), "the end of all claims")
+
+
+def test_the_kept_claims_of_a_masked_job_have_no_unmasked_update(cluster, home):
+    cluster.submit(home, a_job("j", clients=3, privacy={"secureAggregation": {}}, strategy={"weighting": "Uniform"}))
+    cluster.until_phase(home, "j", "Complete")
+    wait_until(lambda: not any("-client-" in name for name in cluster.leftovers(home, ["pods"])), "no clients")
+    parties = [party for item in state_claims(cluster, home) for party in cluster.volume(item).rglob("party-*/")]
+    assert len(parties) == 3
+    assert [file for party in parties for file in party.glob("update*")] == []
 
 
 def test_a_claim_without_a_record_is_read_and_continued_on_the_users_word(cluster, home, call, tmp_path):

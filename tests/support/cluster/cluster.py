@@ -199,6 +199,10 @@ class Cluster:
 
     # The node
 
+    def volume(self, claim_metadata: dict[str, Any]) -> Path:
+        """Return the folder with the files of a claim."""
+        return self._kubelet.folder / "volumes" / str(claim_metadata["uid"])
+
     def set_gpus(self, count: int) -> None:
         """Set the node's GPU count."""
         self.background.run(self._kubelet.set_gpus(count))
