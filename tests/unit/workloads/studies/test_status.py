@@ -17,8 +17,10 @@ def study(formula="ill ~ age"):
     return a_job().having(
         model={"name": "none"},
         strategy={"name": "Study", "parameters": {"formula": formula}},
-        data={"name": "table", "path": "/table.csv"},
-        clientGroups=[{"name": name, "replicas": 1} for name in ("north", "south", "lake")],
+        data={"name": "table"},
+        clientGroups=[
+            {"name": name, "replicas": 1, "data": {"path": f"/{name}.csv"}} for name in ("north", "south", "lake")
+        ],
     )
 
 
@@ -45,7 +47,9 @@ def test_a_bad_formula_is_one_problem_before_any_pod(formula):
 )
 def test_an_error_in_a_round_is_not_tried_again(reason, expected):
     status = after_failure(study(), reason, f"see {site_level(2)}")
-    assert (status.phase, status.reason, status.message) == (Phase.FAILED, *expected)
+    cause, _, next_step = status.message.partition("; ")
+    assert (status.phase, status.reason, cause) == (Phase.FAILED, *expected)
+    assert next_step.startswith("`fedjob resume")
 
 
 def test_a_late_site_gets_another_attempt():
