@@ -69,7 +69,7 @@ class Project:
     def run(self, script):
         self.group["trainer"] = f"{script}.py"
         self.command("run", write_manifest(self.folder, self.manifest), "--dir", script)
-        assert any((self.folder / script).glob("client-files/client-0/*/killed"))
+        assert any((self.folder / script).glob("client-files/client-0/*/killed")) == (script == "killer")
         return Folder(self.folder / script)
 
 
