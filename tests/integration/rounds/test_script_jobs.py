@@ -182,6 +182,14 @@ def test_check_fails_if_the_model_never_changes(tmp_path, idle_rounds, code):
     assert (done.returncode, "left its model unchanged" in done.stderr) == (code, bool(code))
 
 
+@pytest.mark.slow
+def test_two_rounds_and_two_more_equal_four(tmp_path):
+    for rounds, *options in ((2, "parts"), (4, "parts", "--resume"), (4, "whole")):
+        done = fedjob("run", script_job(tmp_path, ARRAY_SCRIPT, rounds=rounds), "--dir", *options, cwd=tmp_path)
+        assert done.returncode == 0, done.stdout + done.stderr
+    assert Folder(tmp_path / "parts").digests() == Folder(tmp_path / "whole").digests()
+
+
 NAMED_VARIABLES = """
 import numpy as np
 from fedjob_client import script

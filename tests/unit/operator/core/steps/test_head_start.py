@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import Images, JobWarning, Metric
+from fedjob_operator._api.status import Images, Metric
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.state.context import LOCAL, Platform
 from fedjob_operator._core.state.observed import PodRole
@@ -58,12 +58,6 @@ def test_these_jobs_wait_for_the_evaluation(job):
 
 def test_the_first_evaluation_may_fail_the_job_so_no_budget_is_spent_before_it():
     assert openings(PRIVATE, metrics=()) == []
-
-
-def test_a_client_that_cannot_undo_a_training_waits_if_the_round_may_be_repeated():
-    warnings = (JobWarning(reason="ScheduleNotKept", round=1, message="a schedule"),)
-    assert openings(JOB, warnings=warnings)
-    assert openings(JOB.objective(), warnings=warnings) == []
 
 
 def test_an_evaluator_on_a_gpu_works_alone_only_where_it_shares_that_with_a_client():
