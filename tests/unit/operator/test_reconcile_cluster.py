@@ -105,7 +105,7 @@ async def test_a_missed_fix_is_detected(stage):
 async def test_pods_are_checked_as_they_will_be_once_the_job_is_accepted(stage):
     (checked,) = stage.pods.checked
     assert [entry.group for entry in checked.status.layout] == ["clients"]
-    assert checked.status.images == CLUSTER.images
+    assert checked.status.images == CLUSTER.images.model_copy(update={"client_gpu": CLUSTER.images.client})
 
 
 def refused(stage):

@@ -33,18 +33,11 @@ def resume_run(folder: RunFolder, overrides: tuple[str, ...], forks: ForkServer)
     record = _record_of(folder, job)
     stored = None
     if not record.file.is_dir():  # a Flower app starts its jobs itself
-        stored = _with_overrides(job, overrides)
+        stored = check_document(dump(job), overrides)
         if digest_of(record.file) not in (record.file_digest, None):
             observer().notify(f"note: {record.file} has changed, but the run keeps its settings; --set changes them")
     record = record.model_copy(update={"overrides": (*record.overrides, *overrides)})
     return run(RunOptions(**dict(record), folder=folder.path, resume=True, opens_page=False, stored=stored), forks)
-
-
-def _with_overrides(job: FederatedJob, overrides: tuple[str, ...]) -> FederatedJob:
-    document = dump(job)
-    if not job.spec.aggregator.storage.model_dump(exclude_defaults=True):  # a run would note that it ignores the field
-        del document["spec"]["aggregator"]["storage"]
-    return check_document(document, overrides)
 
 
 def _is_done(job: FederatedJob) -> bool:

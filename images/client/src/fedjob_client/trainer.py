@@ -60,13 +60,13 @@ class TrainConfig(TrainingConfig):
 
     def steps_before(self, steps: int) -> int:
         """Return how many of the ``steps`` of the current pass belong to earlier rounds of the job."""
-        return self._place(steps)[1]
+        return self.__place(steps)[1]
 
     def order_seed(self, steps: int, epoch: int) -> int:
         """Return the seed of the order of the current pass (``epoch`` 0) or of a later one, if `cuts_passes`."""
-        return pass_seed(seed=self.job_seed, number=self._place(steps)[0] + epoch)
+        return pass_seed(seed=self.job_seed, number=self.__place(steps)[0] + epoch)
 
-    def _place(self, steps: int) -> tuple[int, int]:
+    def __place(self, steps: int) -> tuple[int, int]:
         return divmod(max(self.round - 1, 0) * (self.local_steps or 0), max(steps, 1))
 
 

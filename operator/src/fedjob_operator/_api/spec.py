@@ -528,10 +528,18 @@ class FederatedJobSpec(Message):
     def model_post_init(self, _context: Any, /) -> None:
         """Write out the defaults of `training` that the CRD cannot state, so that a stored spec keeps them."""
         given = self.training.model_fields_set
-        model = self.model.name if any(group.trainer is None for group in self.client_groups) else None
+        model = self._built_in_model()
         optimizer = self.training.optimizer if "optimizer" in given else None
         defaults = training_defaults(model, self.model.parameters, optimizer)
         if model_traits(model).data_set and "learning_rate" not in given:
             defaults["learning_rate_schedule"] = LearningRateSchedule(name="Cosine")
         absent = {name: value for name, value in defaults.items() if name not in given}
         vars(self)["training"] = self.training.model_copy(update=absent)  # the model is frozen
+
+    def has_default_rate(self) -> bool:
+        """Return whether the learning rate is the default for the model and the optimizer."""
+        defaults = training_defaults(self._built_in_model(), self.model.parameters, self.training.optimizer)
+        return bool(self.training.learning_rate == defaults["learning_rate"])
+
+    def _built_in_model(self) -> str | None:
+        return self.model.name if any(group.trainer is None for group in self.client_groups) else None

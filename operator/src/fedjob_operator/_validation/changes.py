@@ -34,6 +34,8 @@ def immutable_changes(
         layout: The client indices that each group got when the job was accepted. No group can grow beyond them.
     """
     problems = list(_changes(["spec"], dump(old), dump(new), suspended=old.suspend))
+    if len(problems) > 1 and old.has_default_rate() and new.has_default_rate():  # it only follows another change
+        problems = [problem for problem in problems if problem.path != "spec.training.learningRate"]
     if new.rounds < committed:
         message = f"{new.rounds} is less than the number of committed rounds ({committed})"
         problems.append(Problem("spec.rounds", message))

@@ -161,7 +161,7 @@ def _cluster_fields(spec: FederatedJobSpec) -> Iterator[str]:
         yield "code"
     if spec.object_store:
         yield "objectStore"
-    if "storage" in spec.aggregator.model_fields_set:
+    if spec.aggregator.storage.model_dump(exclude_defaults=True):  # a stored spec has the defaults written out
         yield "aggregator.storage"
     if spec.aggregator.template:
         yield "aggregator.template"

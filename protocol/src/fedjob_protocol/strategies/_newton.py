@@ -107,14 +107,14 @@ class Newton(NewtonParameters, Analysis):
     @override
     def update(self, state: State, totals: Totals) -> State:
         assert state.preparation is not None
-        memory, fit = self._step(state.arrays, as_vector(state.model), totals.values, state.preparation)
+        memory, fit = self.__step(state.arrays, as_vector(state.model), totals.values, state.preparation)
         weights, intercept = np.split(memory.get("estimate", memory["at"]), [state.model["w"].size])
         tensors = {"w": weights, "b": intercept}
         model = {name: tensors[name] for name in state.model}
         arrays = {name: memory[name] for name in _KEPT if name in memory}
         return state.replace(model=model, arrays=arrays, notes={}, fit=fit)
 
-    def _step(
+    def __step(
         self, kept: Mapping[str, Any], at: Floats, sums: Mapping[str, Floats], preparation: Preparation
     ) -> tuple[dict[str, Any], Fit]:
         """Return the memory of `advance` and the state of the fit, given the sums at the coefficients ``at``."""

@@ -5,6 +5,7 @@ metadata: {name: everything}
 spec:
   rounds: 10
   seed: 7
+  inputs: [scans/*.npy]
   model:
     name: cnn
     parameters: {channels: [16, 32], dropout: 0.1, nested: {deep: [true, null, text]}}

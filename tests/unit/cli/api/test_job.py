@@ -66,7 +66,9 @@ def test_an_unknown_argument_of_a_run_is_refused(tmp_path):
 
 
 def test_an_address_is_no_bucket():
-    (problem,) = unsupported_on_cluster(JOB.replace(data={"name": "npz", "path": "s3://127.0.0.1/a.npz"}).spec)
+    (problem,) = unsupported_on_cluster(
+        JOB.replace(clients=1, data={"name": "npz", "path": "s3://127.0.0.1/a.npz"}).spec
+    )
     assert "an address in place of the bucket" in problem.message
 
 

@@ -9,7 +9,7 @@ from fedjob import Job, JobStoppedError
 from fedjob._engine.runner import Runner
 from fedjob._local.folder import RunFolder, all_runs
 
-JOB = Job(clients=2, rounds=3, model="softmax", data="digits")
+JOB = Job(clients=2, rounds=3, model="softmax", data={"name": "digits", "partition": {"scheme": "IID"}})
 
 
 async def train_for_ever(*_, **__):

@@ -155,7 +155,8 @@ def test_a_field_that_a_server_cannot_honour_is_refused_by_name(tmp_path, field)
 @pytest.mark.parametrize("field", OF_PODS)
 def test_a_field_for_pods_is_named_at_the_start(tmp_path, monkeypatch, field):
     monkeypatch.setattr(sessions, "inform", (said := []).append)
-    session_template(options(tmp_path, {field: OF_PODS[field]}, {"replicas": 5}))
+    needed = {f"{GROUP}.trainer": "own:Own"} if field == "evaluation.gpus" else {}
+    session_template(options(tmp_path, needed | {field: OF_PODS[field]}, {"replicas": 5}))
     assert f"note: spec.{field}: is ignored by `fedjob server`" in "\n".join(said)
 
 

@@ -124,7 +124,7 @@ def test_validate_reads_the_script_without_running_it(tmp_path):
         ({"privacy": {"differential": {"unit": "Record", "noiseMultiplier": 1, "maxEpsilon": 3}}}, "trainer"),
         ({"strategy": {"name": "own:Asking", "traits": {"hasQueries": True}}}, "trainer"),
         ({"group": {"args": ["a\0"]}}, "args"),
-        ({"group": {"gpus": 1, "torchrunProcesses": 2}}, "torchrunProcesses"),
+        ({"group": {"gpus": 1, "torchrunProcesses": 2}, "evaluation": {"modes": ["Clients"]}}, "torchrunProcesses"),
         ({"group": {"replicas": 5000}, "privacy": {"secureAggregation": {}}}, "clientGroups"),
     ],
 )

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._host.clients import HostedClients
+from fedjob_client._lifecycle.profile import WATCHED_TRAININGS
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.service import Service
 from fedjob_client._tasks.metrics import MetricsRecorder
@@ -118,6 +119,7 @@ async def process(request, tmp_path, monkeypatch):
         service = Service(settings, LoadedHost(config, settings), None, MetricsRecorder())
         started = test_runner.Process(service, is_masked=False)
         monkeypatch.setattr(test_runner, "act", started.act)
+        monkeypatch.setattr(test_runner.WATCHED, 0)
         yield started
         await service.close()
         started.go.set()
@@ -133,6 +135,12 @@ async def test_a_further_request_adds_clients_and_trains_none_again(process):
     await process.steps.answer(shared(process, [0, 7]), WAIT_SECONDS)
     await process.steps.answer(shared(process, [1]), WAIT_SECONDS)
     assert (process.delivered, process.calls) == ([0, 1, 7], {0: 1, 1: 1, 7: 1})
+
+
+async def test_a_host_repeats_only_its_second_training_if_that_changes_a_global(process, monkeypatch):
+    monkeypatch.setattr(test_runner.WATCHED, WATCHED_TRAININGS)
+    await process.steps.answer(shared(process, [0, 1, 2, 7]), WAIT_SECONDS)
+    assert (process.delivered, list(process.calls.values())) == ([0, 1, 2, 7], [1, 2, 1, 1])
 
 
 async def test_a_request_that_was_overtaken_takes_no_client_away(process):

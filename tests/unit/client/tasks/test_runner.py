@@ -30,6 +30,8 @@ from tests.unit.client.builders import a_config
 ORIGIN = {"round": 0, "digest": "sha256:" + "a" * 64, "modelUrl": "http://127.0.0.1/model"}
 MODEL = {"w": np.zeros(2, np.float32)}
 PATHS = {"single": (None, False), "host": (3, False), "masked": (None, True), "masked host": (3, True)}
+WATCHED = "fedjob_client._lifecycle.profile.WATCHED_TRAININGS"
+"""Tests that count trainings set it to 0: they count in a global, for which a watched training is repeated."""
 
 
 class Scripted:
@@ -207,7 +209,8 @@ async def test_a_straggler_is_named_and_only_a_plain_host_sends_its_stack(proces
 
 
 @pytest.mark.parametrize("process", ["host", "masked host"], indirect=True)
-async def test_another_attempt_may_have_other_clients(process):
+async def test_another_attempt_may_have_other_clients(process, monkeypatch):
+    monkeypatch.setattr(WATCHED, 0)
     process.script[2] = lambda: np.nan
     for attempt, (clients, delivered) in enumerate([([2], []), ([0], [0]), ([0, 1], [0, 1]), ([1], [1])], 1):
         await process.run(attempt=attempt, clients=clients)

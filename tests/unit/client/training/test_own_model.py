@@ -44,7 +44,8 @@ def test_the_tensors_are_those_of_the_last_training_up_to_the_round(state, numbe
 
 @pytest.mark.parametrize("is_alone", [False, True])
 def test_a_state_that_is_later_than_the_checkpoint_is_refused(state, is_alone):
-    with pytest.raises(DataError, match=r"later .* of round 2; .* use the final model"):
+    remedy = "use the best or the final model" if is_alone else ".* use the final model"
+    with pytest.raises(DataError, match=f"later .* of round 2; {remedy}"):
         exported(state, 2, is_alone=is_alone)
 
 

@@ -48,3 +48,8 @@ def test_replicas_cannot_exceed_the_partition_size():
 def test_no_change_is_always_allowed(suspend, committed):
     same = {"suspend": suspend, "clientGroups": [{**GROUP, "template": {"a": [1]}}]}
     assert changes(same, same, committed=committed, layout=layout(spec(**same))) == []
+
+
+def test_a_rate_that_is_changed_with_the_optimizer_is_named_too():
+    found = changes({}, {"training": {"learningRate": 0.02, "optimizer": {"name": "Adam"}}})
+    assert [line.partition(":")[0] for line in found] == ["spec.training.learningRate", "spec.training.optimizer.name"]

@@ -22,7 +22,7 @@ def mixed():
         "smoker": ["yes" if row % 3 else "no" for row in range(ROWS)],
         "seen": [1 if row % 5 else None for row in range(ROWS)],
         "marked": ["x" if row % 4 else None for row in range(ROWS)],
-        "label": ["ill" if row < 20 or row % 7 == 1 else "well" for row in range(ROWS)],
+        "label": ["ill" if row < 20 or row % 7 == 1 else "healthy" for row in range(ROWS)],
     }
 
 
@@ -31,7 +31,7 @@ def test_the_preparation_does_not_depend_on_the_spread(tmp_path):
     assert len({str(each.metadata) for each in found}) == 1
     inputs = {feature.key: feature.levels for feature in found[0].inputs}
     assert inputs == {"marked": ("x",), "seen": None, "smoker": None, "ward": ("a", "b", "rare"), "weight": None}
-    assert found[0].classes == ("ill", "well")
+    assert found[0].classes == ("healthy", "ill")
 
 
 def test_inputs_keep_gaps_units_and_categories(tmp_path):
@@ -44,8 +44,17 @@ def test_inputs_keep_gaps_units_and_categories(tmp_path):
     rows = [each.prepared_rows() for each in sites]
     np.testing.assert_array_equal(np.concatenate([each.numbers("weight") for each in rows]).astype("f4"), x[:, 4])
     np.testing.assert_array_equal(np.concatenate([each.codes("ward") for each in rows]), np.nan_to_num(x[:, 3], nan=-1))
-    assert np.concatenate([each.outcome for each in rows]).tolist() == [name == "well" for name in mixed()["label"]]
+    assert np.concatenate([each.outcome for each in rows]).tolist() == [name == "ill" for name in mixed()["label"]]
     assert Forest.of(sites[0].init(0)).fits(preparation)
+
+
+def test_an_event_that_only_the_alphabet_would_choose_has_to_be_named(tmp_path):
+    columns = {"x": NOISE, "label": ["ill", "well", "well"] * 20}
+    survey, preparation, _ = surveyed(tmp_path, columns)
+    assert preparation is None
+    assert "name the event in data.parameters.positive" in survey.errors[0]
+    _, _, (trainer,) = surveyed(tmp_path, columns, positive=["ill"])
+    assert trainer.prepared_rows().outcome.tolist() == [1, 0, 0] * 20
 
 
 def test_no_warning_speaks_of_filled_gaps(tmp_path):

@@ -36,7 +36,7 @@ def numbers(rng):
 
 
 def labels(rng, task):
-    values = {0: rng.normal(2e5, 1e4, ROWS), 2: rng.choice(["Well", "Ill"], ROWS), 3: rng.choice([2, 5, 9], ROWS)}
+    values = {0: rng.normal(2e5, 1e4, ROWS), 2: rng.choice(["Ill", "Healthy"], ROWS), 3: rng.choice([2, 5, 9], ROWS)}
     return {"label": values[task]}
 
 
@@ -138,7 +138,7 @@ def test_the_notes_say_how_the_table_has_to_change(tmp_path):
         "the model does not take id; drop that from your table, as you do the label",
         "XGBoost forbids [, ] and < in names; rename the column 'dose [mg]' to 'dose (mg)_'",
         "if your table has words in Smoker, write 1 for yes and 0 for no",
-        "classes, with codes from 0: Ill, Well",
+        "classes, with codes from 0: Healthy, Ill",
     )
     frame = case.frame.rename(columns={"dose [mg]": "dose (mg)_"}).assign(Smoker=case.frame["Smoker"] == "yes")
     case.check(xgboost.DMatrix(frame[case.booster.feature_names]))

@@ -110,6 +110,7 @@ def test_the_check_of_a_manifest_carries_a_further_field_of_a_group(monkeypatch)
 
 NOT_CHECKED = {
     *("index", "clients", "startup_seconds", "stateless", "project", "baseline", "training"),
+    "same_rows",  # only a job's own clients get it
     *("newton", "algorithm"),  # `decisions` adds these
 }
 

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from fedjob_client._federation.approval import assessment, standing_review
-from fedjob_client._federation.approval.standing import StandingStore
+from fedjob_client._federation.approval.standing import StandingStore, terms_of
 from fedjob_client._federation.approval.standing_limits import Limits
 from fedjob_client._federation.page.history import events
 from fedjob_client._federation.page.waiting import pending_decisions
@@ -65,6 +65,11 @@ def test_every_other_field_needs_a_person(site):
     first = stand(site)
     for path, changed in variations(first):
         assert (site.announce(changed, uid=first.config.job_uid) == "Approved") == (path == "config.job_name"), path
+
+
+def test_a_script_has_the_same_terms_with_an_initial_model():
+    first, later = a_job(), a_job(init_from=DIGEST, has_origin=True)
+    assert terms_of(first, first.config.job_uid).digest == terms_of(later, later.config.job_uid).digest
 
 
 def test_a_job_that_continues_another_one_needs_a_person(site):

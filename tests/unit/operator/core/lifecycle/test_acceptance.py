@@ -60,10 +60,10 @@ def test_an_unanswered_check_is_reported_as_missing():
 
 def test_images_are_pinned_for_the_life_of_the_job():
     job, _ = settled(a_job(), FINE, platform=CLUSTER)
-    assert job.status.images == CLUSTER.images
+    assert job.status.images == CLUSTER.images.model_copy(update={"client_gpu": CLUSTER.images.client})
     newer = Platform(images=Images(client="client:2", aggregator="aggregator:2"))
     later, _ = settled(job, FINE, platform=newer)
-    assert later.status.images == CLUSTER.images
+    assert later.status.images == job.status.images
 
 
 @pytest.mark.parametrize(

@@ -25,10 +25,14 @@ def started(*files, job=JOB):
 
 
 def test_the_first_header_gives_the_order():
-    columns = started(file("", None, count=2), file("ba"), file([*map(hashed, "ab")])).columns
-    assert columns.model.names == ("b", "a")
-    (warning,) = columns.warnings
-    assert "has no column names" in warning
+    status = started(file("ba"), file("ab"), file([*map(hashed, "ab")]))
+    assert (status.phase, status.columns.model.names, status.columns.warnings) == ("Running", ("b", "a"), ())
+
+
+def test_a_file_without_a_header_gives_no_order_and_fails_the_job():
+    status = started(file("", None, count=2), file("ba"), file("ba"))
+    assert (status.phase, status.columns.model.names) == ("Failed", ("b", "a"))
+    assert "has no column names" in status.message
 
 
 @pytest.mark.parametrize(

@@ -158,11 +158,12 @@ class StandingStore:
 def terms_of(analysis: JobScope, uid: str) -> JobScope:
     """Return an analysis without its job's identity and initial model. All other fields stay, also future ones."""
     config = analysis.config
-    changes: dict[str, object] = {"job_name": _ANY_JOB, "has_origin": False}
+    changes: dict[str, object] = {"job_name": _ANY_JOB}
     if config.job_uid == uid:  # otherwise it continues another job, and gets that one's state
         changes["job_uid"] = f"<{_ANY_JOB}>"  # no id has brackets
-    if config.baseline:
-        changes["baseline"] = config.baseline.model_copy(update={"has_origin": False})
+    if analysis.init_from:  # these only follow from the initial model, which `coverage` checks
+        changes["has_origin"] = False
+        changes["baseline"] = config.baseline and config.baseline.model_copy(update={"has_origin": False})
     return analysis.model_copy(update={"config": config.model_copy(update=changes), "init_from": None})
 
 
