@@ -829,6 +829,8 @@ class FederatedJobStatus(Answer):
     """The survey, in which the sites summarise their tables, images or texts before round 1; unset for other data."""
     columns: ColumnsStatus | None = None
     """The columns of the dataset `csv`; unset for other data."""
+    keeps_sealed_updates: bool | None = None
+    """Of a masked job of releases up to 0.5: true if its clients have claims. It stays while the job is held."""
     secure_sum: SecureSum | None = None
     """The current sum of secure aggregation; unset without `privacy.secureAggregation`."""
     privacy: PrivacyStatus | None = None

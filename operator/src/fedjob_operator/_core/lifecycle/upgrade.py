@@ -49,7 +49,7 @@ def follow_upgrade(context: Context) -> Step | None:
     earlier = tuple(sorted({*(before.earlier or ()), *names}))
     images = images_of(job.spec, platform.images, platform.jobs).model_copy(update={"earlier": earlier})
     record = job.status.accepted_spec and spec_record(_migrated(job))
-    status = job.status.model_copy(update={"images": images, "accepted_spec": record})
+    status = job.status.model_copy(update={"images": images, "accepted_spec": record, "keeps_sealed_updates": None})
     return Step(status=status if is_finished(status) else describe(job, _restarted(context, status)))
 
 
