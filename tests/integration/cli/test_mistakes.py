@@ -128,4 +128,5 @@ def test_columns_of_very_different_scale_cause_one_warning(tmp_path):
     done = fedjob("run", file, "--dir", tmp_path / "run", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
     [warning] = [line for line in done.stdout.splitlines() if line.startswith("warning: ")]
-    assert "large or different scales: the standard deviation of spend is" in warning
+    assert "large or different scales: the standard deviation of spend is over 10" in warning
+    assert "set data.name to table" in warning

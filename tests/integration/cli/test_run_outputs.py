@@ -114,6 +114,18 @@ def test_an_npz_export_has_the_same_model_and_no_file_is_silently_overwritten(ru
     assert invoke(*arguments, "--force", cwd=run).exit_code == 0
 
 
+def test_the_ending_of_the_file_chooses_the_format_unless_one_is_named(run, tmp_path):
+    checkpoint = (run / f"run/aggregator/checkpoints/round-{ROUNDS:06}.safetensors").read_bytes()
+    pull = ["model", "pull", run / "run", "--checkpoint", "final", "--file"]
+
+    assert ", npz)" in invoke(*pull, tmp_path / "a.npz", cwd=run).stdout
+    with np.load(tmp_path / "a.npz", allow_pickle=False) as arrays:
+        assert set(arrays) == set(decode(checkpoint)[0])
+    for name, *options in [("b.bin",), ("c.npz", "--format", "safetensors")]:
+        assert invoke(*pull, tmp_path / name, *options, cwd=run).exit_code == 0
+        assert (tmp_path / name).read_bytes() == checkpoint
+
+
 @pytest.mark.skipif(find_spec("torch") is not None, reason="PyTorch is installed: tests/adapters has the other case")
 def test_a_model_for_pytorch_needs_pytorch(run):
     done = invoke("model", "pull", run / "run", "--format", "pt", "--file", run / "m.pt", cwd=run)

@@ -96,6 +96,18 @@ def test_scripts_keep_their_files_apart_across_a_stop(tmp_path, stop):
     assert_each_has_used_its_own(file.parent)
 
 
+def test_a_run_whose_code_writes_nothing_points_to_no_files(tmp_path):
+    file = a_project(tmp_path, trainer="caching:Client")
+    quiet = CACHING.replace("note(self.index, config.round)", "")
+    write_files(file.parent, {"caching.py": quiet, "data/cache.txt": "2"})
+    write_files(tmp_path, {"deep/down/below/words.txt": "a"})
+
+    done = fedjob("run", file, "--set", "spec.inputs=[../deep/down/below/words.txt]", cwd=file.parent)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "your code has written" not in done.stdout + done.stderr
+
+
 @pytest.mark.parametrize("command", ["run", "check", "try"])
 def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, command):
     file = a_project(tmp_path, trainer="caching.py")

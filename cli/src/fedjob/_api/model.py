@@ -32,6 +32,11 @@ from fedjob_protocol._storage.own_model import OwnModel
 FORMATS: Final = {".safetensors": "safetensors", ".npz": "npz", ".pt": "pt", ".pth": "pt"}
 
 
+def format_of(file: StrPath | None) -> str:
+    """Return the format that a file's ending stands for."""
+    return FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
+
+
 class Model(Mapping[str, NDArray[Any]]):
     """A mapping from the names of tensors to NumPy arrays, from `Run.model`."""
 
@@ -118,7 +123,7 @@ class Model(Mapping[str, NDArray[Any]]):
                 `save_pretrained`. Default: chosen by the file's extension, or else safetensors.
             force: Replace an existing file.
         """
-        kind = format or FORMATS.get(Path(file or "").suffix.lower(), "safetensors")
+        kind = format or format_of(file)
         added_format = _workload_format(kind)
         if isinstance(added_format, FolderFormat):
             return self._save_folder(added_format, file, force=force)

@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Any
 
+from fedjob._api.model import format_of
 from fedjob._api.run import Run
 from fedjob._cli.output import answer, wants_json
 from fedjob._local.locations import Location
@@ -54,13 +55,16 @@ def show_model(source: Source) -> None:
     answer(document, *lines)
 
 
-def pull(source: Source, *, which: str | None, kind: str, file: Location | None, force: bool, **whose: Any) -> None:
+def pull(
+    source: Source, *, which: str | None, kind: str | None, file: Location | None, force: bool, **whose: Any
+) -> None:
     """Write a model and its card, the JSON file that describes it.
 
     ``which`` is the value of ``--checkpoint``, and ``kind`` that of ``--format``. ``whose`` selects one client's model
     by the arguments ``client``, ``alone`` and ``state_dir`` of `Run.model`.
     """
     model = Run(source).model(which, **whose)
+    kind = kind or format_of(file)
     path = model.save(file, format=kind, force=force)
     number = model.round
     added_format = workload_formats().get(kind)

@@ -26,7 +26,7 @@ def working_folders(job: FederatedJob, folder: RunFolder, home: Path, import_pat
     finally:
         try:
             close_workspace(workspace)
-            if any(root.glob("[!.]*")):
+            if any(path.is_file() for path in root.glob("[!.]*/**/*")):
                 inform(f"note: the files that your code has written are in {folder.path / root.name}")
         except OSError as error:
             warn(f"warning: cannot delete the copies of your files in {root}: {error}")

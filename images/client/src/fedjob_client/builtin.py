@@ -437,21 +437,15 @@ def _warn_of_scales(split: Split) -> None:
     if split.image is not None or split.x.ndim != 2 or len(split) == 0:
         return
     deviations = split.x[:EVALUATION_ROWS].std(axis=0, dtype=np.float64)
-    varying = np.flatnonzero(deviations)
-    if len(varying) == 0:
-        return
-    least = int(varying[np.argmin(deviations[varying])])
-    most = int(varying[np.argmax(deviations[varying])])
-    if deviations[most] > LARGE_SCALE:
-        names = split.names or tuple(map(str, range(split.x.shape[1])))
+    if deviations.max(initial=0) > LARGE_SCALE:
+        most = int(np.argmax(deviations))
+        # It has no figure of this client, so that a run prints it once for all.
         _log.warning(
             "training may not converge, as the columns have large or different scales: the standard deviation of %s is "
-            "%.4g, of %s %.4g; divide all by data.parameters.scale, or each by its standard deviation, the same at all "
-            "clients",
-            names[most],
-            deviations[most],
-            names[least],
-            deviations[least],
+            "over %g; for a table, set data.name to table, which standardises them; otherwise divide all by "
+            "data.parameters.scale, or each by its standard deviation, the same at all clients",
+            split.names[most] if split.names else most,
+            LARGE_SCALE,
         )
 
 

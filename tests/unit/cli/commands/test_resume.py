@@ -72,7 +72,7 @@ def test_only_overrides_change_a_resumed_run():
     ("phase", "reason", "code", "text"),
     [
         (Phase.COMPLETE, "RoundsCompleted", 0, "is complete"),
-        (Phase.FAILED, "SealBroken", 2, "SealBroken, which is final"),
+        (Phase.FAILED, "SealBroken", 2, "SealBroken, which is final; start a new job"),
     ],
 )
 def test_a_finished_run_is_not_started(plans, phase, reason, code, text):

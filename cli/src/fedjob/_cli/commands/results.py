@@ -95,9 +95,8 @@ def model_show_command(target: str, cluster: "Cluster | None") -> None:
     "--format",
     "kind",
     type=click.Choice(["safetensors", "npz", "pt", "pretrained", "xgboost"]),
-    default="safetensors",
     help="File format. pt requires PyTorch. pretrained writes a fine-tuned model as a folder for transformers, and "
-    "xgboost writes trees as JSON for XGBoost.",
+    "xgboost writes trees as JSON for XGBoost.  [default: npz or pt if FILE ends so, else safetensors]",
 )
 @click.option(
     "--file",

@@ -58,7 +58,7 @@ def obstacle(status: FederatedJobStatus, spec: FederatedJobSpec) -> str | None:
     was_interrupted = status.failed_round is not None or status.start_time is None or reason in _INTERRUPTIONS
     if has_failed and was_interrupted and reason not in _FINAL:
         return None
-    return f"it has ended with {reason}, which is final"
+    return f"it has ended with {reason}, which is final; start a new job"
 
 
 def cluster_obstacle(job: FederatedJob, spec: FederatedJobSpec) -> str | None:
