@@ -185,8 +185,8 @@ def test_a_pod_that_the_kubelet_refuses_for_its_gpu_is_replaced(kubectl, gpus):
     assert committed(status) == 2
 
 
-def test_a_client_on_the_cpu_is_replaced_until_its_job_fails_or_gets_the_device_cpu(kubectl, gpus, tag):
-    image = f"fedjob.invalid/client:{tag}"
+def test_a_client_on_the_cpu_is_replaced_until_its_job_fails_or_gets_the_device_cpu(kubectl, gpus, loaded_images):
+    image = loaded_images["client"]
     small = {"spec": {"containers": [{"name": "client", "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}}}]}}
     spec = {"clients": 1, "rounds": 2, "model": {"name": "softmax"}}
     group = {"gpus": 1, "image": image, "template": small}

@@ -89,7 +89,6 @@ def test_a_guest_whose_algorithm_has_a_cache_does_not_stay_in_memory(tmp_path):
         (Counter, "keeps calls"),
         (Saving, "keeps momentum"),
         (Seeding, "continues a global random generator"),
-        (Generating, "may keep something: the attribute batches"),
         (Filing, "keeps files in context.state_folder"),
     ],
 )
@@ -97,6 +96,14 @@ def test_a_trainer_with_state_fails_each_time(trainer, finding, tmp_path):
     host = last_host(a_host_config(trainer, stateless=True), tmp_path)
     for index in (1, 1, 0):
         with pytest.raises(TrainerError, match=f"declared stateless, but its trainer {finding}.*remove `stateless`$"):
+            train(host, index)
+
+
+@pytest.mark.costly
+def test_a_trainer_with_unstorable_state_fails_each_time(tmp_path):
+    host = last_host(a_host_config(Generating, stateless=True), tmp_path)
+    for index in (1, 1, 0):
+        with pytest.raises(TrainerError, match=r"cannot be stored: batches .* `transient"):
             train(host, index)
 
 

@@ -1,7 +1,5 @@
 """A job in training pods gives the results of one in its member, whenever its pod is replaced."""
 
-import asyncio
-
 import pytest
 
 from fedjob_client._pods.launcher import Ending
@@ -118,15 +116,12 @@ async def test_a_member_that_stops_gives_up_its_place_in_the_queue(tmp_path, mon
 
 
 @pytest.mark.costly
-async def test_a_pod_with_the_only_copy_of_a_state_stays_until_the_job_ends(tmp_path):
+async def test_a_state_that_cannot_leave_its_pod_fails_the_first_training(tmp_path):
     code = TRAINER.replace(
         "self.speed = self.speed /", "self.rows = (row for row in range(9)); self.speed = self.speed /"
     )
     async with job_at(tmp_path, code, idle_seconds=0) as job:
-        await job.results(1)
-        started = job.pods.started
-        await asyncio.sleep(0.2)
-        assert await job.round(2) is None
-        assert job.pods.started == started
+        await job.results(0)
+        assert "NotStorableError in the training pod" in await job.round(1)
         await job.member.call("POST", "/v1/dismissal", {"jobUid": JOB, "reason": "Complete", "message": ""})
         await async_wait_until(lambda: job.pods.process is None, "the member to follow its pod")

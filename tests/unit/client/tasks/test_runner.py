@@ -30,8 +30,15 @@ from tests.unit.client.builders import a_config
 ORIGIN = {"round": 0, "digest": "sha256:" + "a" * 64, "modelUrl": "http://127.0.0.1/model"}
 MODEL = {"w": np.zeros(2, np.float32)}
 PATHS = {"single": (None, False), "host": (3, False), "masked": (None, True), "masked host": (3, True)}
+
+
 WATCHED = "fedjob_client._lifecycle.profile.WATCHED_TRAININGS"
-"""Tests that count trainings set it to 0: they count in a global, for which a watched training is repeated."""
+
+
+@pytest.fixture
+def unwatched(monkeypatch):
+    """For tests that count trainings: they count in a global, for which a watched training is repeated."""
+    monkeypatch.setattr(WATCHED, 0)
 
 
 class Scripted:
@@ -147,6 +154,7 @@ async def test_step_and_loss_are_told_neither_under_masks_nor_by_a_site(process)
 
 
 @pytest.mark.costly
+@pytest.mark.usefixtures("unwatched")
 async def test_new_destinations_cause_no_second_training(process, monkeypatch):
     monkeypatch.setattr(outbox, "SINGLES_BYTES", 1)
     process.script[0] = process.hang
@@ -163,6 +171,7 @@ async def test_new_destinations_cause_no_second_training(process, monkeypatch):
 
 @pytest.mark.costly
 @pytest.mark.parametrize(("outcome", "trainings"), [(lambda: 1 / 0, 2), (lambda: np.nan, 1)], ids=["raises", "nan"])
+@pytest.mark.usefixtures("unwatched")
 async def test_only_a_new_attempt_repeats_a_training_that_raised(process, outcome, trainings):
     process.script[0] = outcome
     for request in ({}, {"term": 2}, {"term": 2, "attempt": 2}):
@@ -172,6 +181,7 @@ async def test_only_a_new_attempt_repeats_a_training_that_raised(process, outcom
 
 
 @pytest.mark.costly
+@pytest.mark.usefixtures("unwatched")
 async def test_a_transfer_is_retried_then_given_up_for_each_client_and_its_updates_are_kept(process):
     process.errors += [TransferError("reset", retryable=True), TransferError("status 413", retryable=False)]
     view = await process.run()
@@ -209,8 +219,8 @@ async def test_a_straggler_is_named_and_only_a_plain_host_sends_its_stack(proces
 
 
 @pytest.mark.parametrize("process", ["host", "masked host"], indirect=True)
-async def test_another_attempt_may_have_other_clients(process, monkeypatch):
-    monkeypatch.setattr(WATCHED, 0)
+@pytest.mark.usefixtures("unwatched")
+async def test_another_attempt_may_have_other_clients(process):
     process.script[2] = lambda: np.nan
     for attempt, (clients, delivered) in enumerate([([2], []), ([0], [0]), ([0, 1], [0, 1]), ([1], [1])], 1):
         await process.run(attempt=attempt, clients=clients)
@@ -235,6 +245,7 @@ async def test_the_next_round_ends_the_download_of_a_late_evaluation(process):
 
 
 @pytest.mark.costly
+@pytest.mark.usefixtures("unwatched")
 async def test_an_evaluation_outlasts_its_poll_and_leaves_the_update_alone(process):
     await process.run()
     process.script = {0: process.hang, 1: lambda: 1 / 0}
@@ -255,6 +266,7 @@ async def test_an_evaluation_outlasts_its_poll_and_leaves_the_update_alone(proce
 
 @pytest.mark.costly
 @pytest.mark.parametrize("process", ["single", "host"], indirect=True)
+@pytest.mark.usefixtures("unwatched")
 async def test_a_large_update_makes_room_once_its_round_is_committed(process, monkeypatch):
     monkeypatch.setattr(outbox, "SINGLES_BYTES", 1)
     await process.run()
