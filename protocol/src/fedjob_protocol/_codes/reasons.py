@@ -608,7 +608,10 @@ class Reason(StrEnum):
     DIVERGED = (
         "Diverged",
         "The loss has grown tenfold or is not finite, or a weight has outgrown float16. The best model is kept.",
-        "Start a new job with a lower `learningRate`. If there is a best model, `initFrom` starts from it.",
+        (
+            "Start a new job with a lower `learningRate`. If there is a best model, `initFrom` starts from it. "
+            "If only the last loss is too high, you can also raise `rounds`."
+        ),
     )
     MODEL_UNCHANGED = (
         "ModelUnchanged",

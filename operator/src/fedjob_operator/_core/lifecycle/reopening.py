@@ -24,6 +24,7 @@ from fedjob_operator._core.state.conditions import TERMINAL, describe, is_finish
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import MAX_MESSAGE
 from fedjob_operator._core.state.sites import with_federation
+from fedjob_operator._core.steps.divergence import final_divergence, may_recover
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_operator._validation.changes import immutable_changes
 from fedjob_protocol._codes.reasons import NO_MODEL, RAISED, Reason
@@ -52,13 +53,19 @@ def obstacle(status: FederatedJobStatus, spec: FederatedJobSpec) -> str | None:
         return "it only reads its volume"
     if status.privacy and status.privacy.is_exhausted and not (end and has_failed):
         return "its privacy budget does not cover another round"
-    if reason in _LIMITS:
+    if reason in _LIMITS or _has_ended_too_soon(status, spec):
         return _limit(status, spec)
     # A failure that has judged a committed round would not be found again, so the job could end as Complete.
     was_interrupted = status.failed_round is not None or status.start_time is None or reason in _INTERRUPTIONS
     if has_failed and was_interrupted and reason not in _FINAL:
         return None
     return f"it has ended with {reason}, which is final; start a new job"
+
+
+def _has_ended_too_soon(status: FederatedJobStatus, spec: FederatedJobSpec) -> bool:
+    """Return whether a job has failed only for its last loss. Its new end is judged in the same way."""
+    is_judged = status.reason == Reason.DIVERGED and status.failed_round is None
+    return is_judged and final_divergence(spec, status) is not None and may_recover(status)
 
 
 def cluster_obstacle(job: FederatedJob, spec: FederatedJobSpec) -> str | None:
@@ -144,7 +151,7 @@ def reopened(context: Context) -> FederatedJobStatus:
         "failed_attempts": 0,
     }
     has_more_rounds = end is not None and end.reason in _LIMITS and completion(context.spec, before) is None
-    if has_more_rounds or not before.holds(ConditionType.FAILED):
+    if has_more_rounds or _has_ended_too_soon(before, context.spec) or not before.holds(ConditionType.FAILED):
         update |= {"results": None, "extended_after": before.rounds.committed}
     elif end is None:  # otherwise the job only has its results left to write
         update["results"] = None

@@ -82,7 +82,17 @@ def final_divergence(spec: FederatedJobSpec, status: FederatedJobStatus) -> str 
     # If no model has beaten the first, the training may have diverged from its beginning.
     has_result = best is not None and best.round > spec.evaluation.period_rounds
     is_too_high = status.divergence is not None and status.divergence.rounds > 0
-    return describe_divergence(spec, status) if is_too_high and not has_result else None
+    if not is_too_high or has_result:
+        return None
+    message = describe_divergence(spec, status)
+    if status.rounds.committed >= spec.rounds and may_recover(status):
+        message += "; if the loss only fluctuates, raise spec.rounds and continue the job"
+    return message
+
+
+def may_recover(status: FederatedJobStatus) -> bool:
+    """Return whether a job whose last loss is too high would go on if it had further rounds."""
+    return not diverges(status) or recovered(status, number=status.rounds.committed + 1) is not None
 
 
 def diverges(status: FederatedJobStatus) -> bool:

@@ -5,7 +5,9 @@ import pytest
 from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, Metric, RecentRound, Recovery
 from fedjob_operator._api.types import Phase
 from fedjob_operator._build.config import client_config
+from fedjob_operator._core.lifecycle.reopening import obstacle, reopened
 from fedjob_operator._core.state.actions import OpenRound, StartTask
+from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._core.steps.divergence import watched
@@ -14,7 +16,19 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import ModelReference
-from tests.support.builders import a_job, chain_digest, contribution, failure, of_type, only, record, seen, settled
+from tests.support.builders import (
+    CLUSTER,
+    a_job,
+    at,
+    chain_digest,
+    contribution,
+    failure,
+    of_type,
+    only,
+    record,
+    seen,
+    settled,
+)
 
 BEST = BestModel(round=2, value=0.5, digest=chain_digest(2))
 RATE = {"learningRate": 0.8}
@@ -111,6 +125,19 @@ def test_a_job_without_an_objective_fails_and_has_no_result(total, before):
     job = decided_after(PLAIN.rounds(total).committed(5).with_status(divergence=known), metrics={"loss": 80.0})
     assert (job.status.phase, job.status.reason, resulting_model(job)) == (Phase.FAILED, Reason.DIVERGED, None)
     assert "loss rose from 0.5 to 80; lower the learning rate, or set spec.objective" in job.status.message
+
+
+@pytest.mark.parametrize(("before", "goes_on"), [(0, True), (2, False)])
+def test_more_rounds_continue_a_job_that_failed_only_for_its_last_loss(before, goes_on):
+    known = Divergence(metric="loss", first_loss=2.0, lowest_loss=0.5, last_loss=4.0, rounds=before)
+    job = decided_after(PLAIN.rounds(6).committed(5).with_status(divergence=known), metrics={"loss": 80.0})
+    assert ("raise spec.rounds" in job.status.message) is goes_on
+    assert ("raise spec.rounds" if goes_on else "is final") in obstacle(job.status, job.spec)
+    longer = job.model_copy(update={"spec": spec_of(PLAIN.rounds(7))})
+    assert (obstacle(job.status, longer.spec) is None) is goes_on
+    if goes_on:
+        status = reopened(Context(job=longer, seen=seen().observed, now=at(9), platform=CLUSTER))
+        assert (status.phase, status.extended_after, status.divergence.rounds) == (Phase.STARTING, 6, 1)
 
 
 def test_a_weight_beyond_float16_fails_the_job_at_once():
