@@ -130,6 +130,7 @@ MASKED = {"privacy": {"secureAggregation": {}}}
 
 
 ALIKE = AVERAGED.replace("1.0 + index", "2.0")
+WITHOUT_EVALUATE = ALIKE.replace(", evaluate=validate", "")
 
 
 @pytest.mark.parametrize(
@@ -138,8 +139,10 @@ ALIKE = AVERAGED.replace("1.0 + index", "2.0")
         (AVERAGED, {"minClients": 1}, "they are balance"),
         (ALIKE, {"evaluation": {"modes": ["Clients"]}}, "evaluates other weights"),
         pytest.param(ALIKE, {"evaluation": {"modes": ["Clients"]}, **MASKED}, "other weights", marks=pytest.mark.slow),
+        (WITHOUT_EVALUATE, {"evaluation": {}}, "the evaluator: the script cannot evaluate"),
+        pytest.param(WITHOUT_EVALUATE, {"evaluation": {"modes": ["Clients"]}}, "evaluate=", marks=pytest.mark.slow),
     ],
-    ids=["constants", "average", "masked"],
+    ids=["constants", "average", "masked", "evaluator", "clients"],
 )
 def test_a_fault_of_one_script_fails_the_job(tmp_path, text, spec, words):
     fedjob("run", script_job(tmp_path, text, {"replicas": 3}, rounds=1, **spec), "--dir", "run", cwd=tmp_path)

@@ -632,7 +632,7 @@ class Reason(StrEnum):
         "ScriptFault",
         "A script trains or evaluates something else than the job's model, or does not fit its stored state.",
         "Correct the script or the manifest as the message says. `fedjob check` finds most such faults beforehand.",
-        Trait.PERMANENT | Trait.ENDS_JOB,
+        Trait.PERMANENT | Trait.ENDS_JOB | Trait.REPORTED,
     )
     TABLE_MISMATCH = (
         "TableMismatch",

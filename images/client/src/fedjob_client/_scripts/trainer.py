@@ -33,7 +33,15 @@ from fedjob_client._scripts.messages import (
     StepResult,
 )
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
-from fedjob_client.errors import Cancelled, DataError, SettingsError, TrainerError, _MisuseError, one_line
+from fedjob_client.errors import (
+    Cancelled,
+    DataError,
+    ScriptFaultError,
+    SettingsError,
+    TrainerError,
+    _MisuseError,
+    one_line,
+)
 from fedjob_client.randomness import mark_private
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Stateful, TrainConfig, Update
 from fedjob_protocol._numerics.halves import Halves
@@ -111,7 +119,7 @@ class ScriptTrainer(Stateful):
         self._start()
         if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
             self.processes.close()
-            raise _MisuseError(CANNOT_EVALUATE)
+            raise ScriptFaultError(CANNOT_EVALUATE)
 
     def init(self, seed: int) -> Params:  # noqa: ARG002 - the script has started with the job's seed
         """Return the model as the script has passed it to its loop."""
@@ -157,7 +165,7 @@ class ScriptTrainer(Stateful):
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Call the script's ``evaluate``."""
         if not self.ready.can_evaluate:
-            raise _MisuseError(CANNOT_EVALUATE)
+            raise ScriptFaultError(CANNOT_EVALUATE)
         first, *_ = self._step(config.round, params, None, self._noting("finished its evaluation"))
         if not first.num_examples:
             raise DataError("evaluation: there are no held-out examples")

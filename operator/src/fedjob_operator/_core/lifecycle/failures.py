@@ -35,6 +35,9 @@ def unrecoverable(context: Context) -> tuple[Reason, str] | None:
         return Reason.ACTIVE_DEADLINE_EXCEEDED, f"the job ran longer than {active_limit(context)} s"
     if refusal := member_refusal(context):
         return refusal
+    evaluator = context.pods.evaluator.pod if context.pods.evaluator else None
+    if evaluator and evaluator.exit and evaluator.exit.reason is Reason.SCRIPT_FAULT:  # its next pod would end alike
+        return Reason.SCRIPT_FAULT, f"the evaluator: {evaluator.exit.message}"
     return unusable_volume(context) or _raised(context) or _too_many_unable(context) or _all_given_up(context)
 
 
