@@ -7,6 +7,7 @@ The folder of ``fedjob server`` has one run for each session. The *page* is the 
 serves.
 """
 
+import json
 import math
 import re
 import shlex
@@ -80,6 +81,8 @@ class RunFolder:
         """The URL of the page while `fedjob run` runs the job."""
         self.continuation_file = path / "run" / "continue"
         """The command that continues the job, once it is interrupted or has failed."""
+        self.log_starts_file = path / "run" / "log-starts"
+        """For each log of an earlier run, the position at which this run continues it, as JSON."""
         self._read_positions: dict[Path, tuple[int, int]] = {}
         """Lines and bytes of each log that were read, so that only new ones are read again."""
         self._has_known_format = False
@@ -126,6 +129,8 @@ class RunFolder:
                 (self.path / name).mkdir(exist_ok=True)
             for stale in (self.path / "run").iterdir():
                 retry_while_busy(stale.unlink)
+            if sizes := {log.name: log.stat().st_size for log in self.path.glob("logs/*.log")}:
+                self.log_starts_file.write_text(json.dumps(sizes), encoding="utf-8")
             on_error.pop_all()
         return lock
 

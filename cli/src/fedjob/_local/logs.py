@@ -3,6 +3,7 @@
 The clients of a host share its log. `ProgramFilter` and `LogLine` also serve for pods.
 """
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -41,10 +42,13 @@ class LogLine(NamedTuple):
 
 
 def logged_warnings(path: Path) -> list[str]:
-    """Return the warnings in the clients' logs, each once, with the first client that logged it."""
+    """Return the warnings of the last run in the clients' logs, each once, with the first client that logged it."""
+    starts: dict[str, int] = {}
+    with suppress(OSError, ValueError):  # a first run has no such file
+        starts = json.loads(RunFolder(path).log_starts_file.read_bytes())
     first_clients: dict[str, str] = {}
     for file in sorted([*path.glob("logs/client-*.log"), *path.glob("logs/evaluator*.log")]):
-        for line in file.read_text(encoding="utf-8", errors="replace").splitlines():
+        for line in file.read_bytes()[starts.get(file.name, 0) :].decode(errors="replace").splitlines():
             _, level, rest = line.partition(" WARNING ")
             if level:
                 _logger, _, message = rest.partition(": ")

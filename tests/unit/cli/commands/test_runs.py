@@ -10,6 +10,8 @@ from click.testing import CliRunner
 
 from fedjob.__main__ import cli
 from fedjob._cli.signals import interruptible
+from fedjob._local.folder import RunFolder
+from fedjob._local.logs import logged_warnings
 from fedjob_operator._api.types import dump
 from fedjob_operator._core.state.conditions import finish
 from fedjob_protocol._codes.reasons import Reason
@@ -105,3 +107,14 @@ def test_a_run_in_the_background_can_be_interrupted_though_its_shell_ignores_sig
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with pytest.raises(KeyboardInterrupt):
         interruptible(work)
+
+
+def test_a_resumed_run_does_not_repeat_the_warnings_of_an_earlier_one(tmp_path):
+    folder, log = RunFolder(tmp_path), tmp_path / "logs" / "client-0.log"
+    folder.prepare().release()
+    log.write_text("10:00 WARNING trainer: größe is wrong\n", encoding="utf-8")
+    assert logged_warnings(tmp_path) == ["client-0: größe is wrong"]
+    folder.prepare().release()
+    with log.open("a") as stream:
+        stream.write("10:05 WARNING trainer: few rows\n")
+    assert logged_warnings(tmp_path) == ["client-0: few rows"]
