@@ -6,6 +6,7 @@ simply differ. `BySite` holds all parts of a column. Sites that partition one fi
 A summary omits rare values; they are *unknown* if no other site names them.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from statistics import median
@@ -414,9 +415,37 @@ def _judge_flags(
     if line := _warnings.other_codes(name, {coding: shortened(names, 5) for coding, names in codings.items() if names}):
         findings.errors.append(line)
         return
-    findings.warnings += _far_numbers(column, summary.design)
     values = _describe_levels({site: part for site, part in column.items() if part.levels}, least=MIN_CELL)
+    if _has_other_words(column):
+        findings.errors.append(_warnings.other_words(name, values))
+        return
+    findings.warnings += _far_numbers(column, summary.design)
     findings.warnings += _warnings.differences(name, values, sites, lacking=len(flags.get("lacks", ())))
+
+
+def _has_other_words(column: BySite) -> bool:
+    """Return whether a site shares no level with the others, and seems to have its own words for theirs.
+
+    Sites may well have their own wards. So it takes as many levels, and two sites that agree or an abbreviation.
+    """
+    parts = [part for part in column.values() if part.kind is Kind.CATEGORY]
+    sites = Counter(frozenset(level.key for level in part.levels) for part in parts)
+    for part in parts:
+        own = frozenset(level.key for level in part.levels)
+        others = [keys for keys in sites if keys != own]
+        has_rare_shared = part.has_rare and not part.has_unknown
+        if not 1 < len(own) <= rules.FEW_LEVELS or has_rare_shared or any(own & keys for keys in others):
+            continue
+        for keys in others:
+            has_words = any(letter.isalpha() for key in own | keys for letter in key)
+            is_abbreviated = all(any(key.startswith(short) for key in keys) for short in own)
+            is_declared = any(
+                rules.has_sign(each, Sign.VALID_LEVELS) and {level.key for level in each.levels} in (own, keys)
+                for each in parts
+            )
+            if len(keys) == len(own) and has_words and (sites[keys] > 1 or is_abbreviated) and not is_declared:
+                return True
+    return False
 
 
 def _far_numbers(column: BySite, design: Design) -> Iterator[str]:

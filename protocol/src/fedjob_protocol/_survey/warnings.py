@@ -68,6 +68,12 @@ def other_codes(name: str, sites: Mapping[tuple[int, int], str]) -> str | None:
     return f"column {name} seems to have the codes {', but '.join(listed)}; {remedy}" if listed else None
 
 
+def other_words(name: str, values: str) -> str:
+    """Describe a category of which some sites share no level with the others."""
+    remedy = f"in {RECODE}, spell them alike under values, or list all under valid if they mean different things"
+    return f"column {name} has {values}; {remedy}"
+
+
 def far(sites: str, name: str) -> str:
     """Describe a site that is far from the others, without its figures."""
     return f"{sites}: column {name} has a mean or standard deviation far from that of the others; {CHECK_UNIT}"

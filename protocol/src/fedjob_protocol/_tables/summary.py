@@ -82,6 +82,8 @@ class Sign(StrEnum):
     """The model uses it as the time of follow-up, or in an offset."""
     UNUSED = "Unused"
     """It is empty, so the dot of the formula leaves it out at this site."""
+    VALID_LEVELS = "ValidLevels"
+    """The rule of ``recode`` lists all its levels as valid."""
 
 
 class Level(Answer):

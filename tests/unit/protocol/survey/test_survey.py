@@ -64,6 +64,7 @@ def test_neither_order_nor_spelling_changes_the_preparation(tmp_path):
         (cohorts(), {"reference": {"ward": "roof"}}, "use one of east, main, west"),
         (cohorts(), {"classWeights": {"sick": 2}}, "classWeights names 'sick'"),
         (changed(ward=lambda site: site["year"] - 2017), {}, "'ward' has words at north, lake and numbers at south"),
+        (changed(ward=lambda site: [name[:2] for name in site["ward"]]), {}, "ea, ma, we at south"),
         (changed(age=lambda site: site["age"] * np.nan), {"missing": "Drop"}, "'age' is empty at south"),
         (changed(age=lambda site: [999, 999, *site["age"][2:]]), {}, "south: column 'age' has a number such as"),
         (
@@ -86,7 +87,7 @@ def test_a_mismatch_that_would_give_a_wrong_model_is_an_error(tmp_path, sites, s
         (changed(weight=lambda site: site["weight"] * 0), "^south: column 'weight' is constant"),
         (changed(age=lambda site: site["age"] * np.nan), "^south: column 'age' is missing in most rows"),
         (changed(smoker=lambda site: site["ill"]), "^south: column 'smoker' gives the label away"),
-        (changed(ward=lambda site: [name[:2] for name in site["ward"]]), "ea, ma, we at south"),
+        (changed(ward=lambda site: np.char.replace(site["ward"], "east", "ost")), "main, ost, west at south"),
         (changed(ill=lambda site: site["ill"] * 0), "^south: few or no rows have the class 1"),
     ],
 )
@@ -95,6 +96,24 @@ def test_a_difference_is_a_warning(tmp_path, sites, expected):
     assert preparation is not None
     warnings = [line for line in survey.warnings if "reports no effects" not in line]
     assert [bool(re.search(expected, warning)) for warning in warnings] == [True], survey.warnings
+
+
+@pytest.mark.parametrize(
+    ("words", "rule", "is_refused"),
+    [
+        (["L R", "L R", "links rechts"], {}, True),
+        (["L R", "left right"], {}, True),
+        (["L R", "L R", "left right"], {"values": {"left": "L", "right": "R"}}, False),
+        (["L R", "L R", "left right"], {"valid": ["L", "R", "left", "right"]}, False),
+        (["L R", "L R", "left right"], {"valid": ["left", "right"]}, False),
+        (["oak elm", "ash fir", "yew box"], {}, False),
+        (["oak oak", "oak oak", "elm elm"], {}, False),
+    ],
+)
+def test_a_site_with_its_own_words_is_refused_unless_they_are_declared_or_all_differ(tmp_path, words, rule, is_refused):
+    sites = {f"s{at}": cohort(at) | {"side": np.resize(own.split(), 150)} for at, own in enumerate(words)}
+    survey, _ = survey_here(trainers(tmp_path, sites, recode={"side": rule}))
+    assert ["'side'" in error and "under valid" in error for error in survey.errors] == [True] * is_refused
 
 
 def test_a_rare_value_is_not_told_and_becomes_a_category_of_its_own(tmp_path):

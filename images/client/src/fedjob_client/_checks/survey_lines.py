@@ -17,6 +17,7 @@ _FLAGS: Final = {
     Sign.EMPTY_EVENT: "that it is empty in many rows that have a time",
     Sign.TIME: "that it is the time of follow-up",
     Sign.UNUSED: "that it is empty and left out",
+    Sign.VALID_LEVELS: "that its values are listed as valid",
 }
 
 

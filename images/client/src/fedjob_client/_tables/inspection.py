@@ -80,9 +80,13 @@ class Inspection:
             signs.append(Sign.TIME)
         if self._data_use.is_left_out(key):
             signs.append(Sign.UNUSED)
+        valid_keys = self._site.settings.valid_keys(key)
+        has_levels = column.kind is Kind.CATEGORY and bool(summary.levels)
+        if has_levels and valid_keys.issuperset(level.key for level in summary.levels):
+            signs.append(Sign.VALID_LEVELS)
         is_class_label = column.kind is Kind.CATEGORY and key == self._site.design.label  # the survey compares these
         coding = None if is_class_label else _coding(summary, code_counts, self._min_cell)
-        if coding and self._site.settings.valid_keys(key).issuperset(map(value_key, coding)):
+        if coding and valid_keys.issuperset(map(value_key, coding)):
             coding = None
         return {"signs": tuple(sign.value for sign in signs) or None, "coding": coding}
 
