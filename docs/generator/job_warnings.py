@@ -16,6 +16,10 @@ WARNINGS: Final = {
             "update by more than 1 % of its largest entry. The same holds for the channels of an algorithm, which the "
             "client's log then names."
         ),
+        "Unscaled": (
+            "A built-in model trains on a column whose standard deviation is over 10, so it may not converge. The "
+            "client's log names the column. With `privacy` or `training.vectorize`, only that log has the warning."
+        ),
         "UpdatesNotSmaller": (
             "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
             "aggregation."

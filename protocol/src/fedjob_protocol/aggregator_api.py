@@ -327,6 +327,8 @@ class Notice(StrEnum):
     """A repetition of its training may give other bits."""
     ROUNDED = "Rounded"
     """Rounding loses a real part of its update."""
+    UNSCALED = "Unscaled"
+    """Its built-in model trains on columns with large values."""
     ZERO_UPDATE = "ZeroUpdate"
     """It has examples, but did not change the model."""
     IDLE = "Idle"

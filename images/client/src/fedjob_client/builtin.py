@@ -94,6 +94,8 @@ class BuiltinTrainer:
     __preparation: Preparation | None = None
     __min_cell = 1
     """A table's metrics, and the bins of its scores, have to cover at least this many patients."""
+    is_unscaled = False
+    """Whether features have large values, judging by the first client of this process."""
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
 
@@ -130,7 +132,7 @@ class BuiltinTrainer:
         if context.role is Role.TRAINER:
             trainer.__min_cell = context.disclosure.min_cell if context.disclosure else 1
             trainer.__check_size(context.max_model_bytes)
-            context.once("scales", lambda: _warn_of_scales(trainer.dataset.train))
+            trainer.is_unscaled = context.once("scales", lambda: _warn_of_scales(trainer.dataset.train))
         if device is not Device.CPU:
             trainer.__choose_once(context)  # reports errors at the start
         return trainer
@@ -432,10 +434,10 @@ def _step_size(config: TrainConfig, examples: int) -> float:
     return size.distance
 
 
-def _warn_of_scales(split: Split) -> None:
-    """Warn if features have large values: the usual learning rates are too high then, and the training may diverge."""
+def _warn_of_scales(split: Split) -> bool:
+    """Return whether features have large values, and warn of it: the usual learning rates are too high then."""
     if split.image is not None or split.x.ndim != 2 or len(split) == 0:
-        return
+        return False
     deviations = split.x[:EVALUATION_ROWS].std(axis=0, dtype=np.float64)
     if deviations.max(initial=0) > LARGE_SCALE:
         most = int(np.argmax(deviations))
@@ -447,6 +449,8 @@ def _warn_of_scales(split: Split) -> None:
             split.names[most] if split.names else most,
             LARGE_SCALE,
         )
+        return True
+    return False
 
 
 def _shape(shapes: Mapping[str, tuple[int, ...]], name: str) -> str:
