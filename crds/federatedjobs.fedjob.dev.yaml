@@ -3696,6 +3696,10 @@ spec:
                 required:
                 - source
                 - model
+              keepsSealedUpdates:
+                description: 'Of a masked job of releases up to 0.5: true if its clients have claims. It stays while the job
+                  is held.'
+                type: boolean
               secureSum:
                 description: The current sum of secure aggregation; unset without `privacy.secureAggregation`.
                 type: object

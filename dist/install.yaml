@@ -3590,6 +3590,10 @@ spec:
                 maxLength: 71
                 pattern: ^sha256:[0-9a-f]{64}$
                 type: string
+              keepsSealedUpdates:
+                description: 'Of a masked job of releases up to 0.5: true if its clients
+                  have claims. It stays while the job is held.'
+                type: boolean
               keyId:
                 description: Fingerprint of the key that the credentials of the job's
                   pods are derived from.
