@@ -31,8 +31,11 @@ def test_a_run_from_another_machine_is_read_and_predicts(release, tmp_path, name
     assert ask(stored, "describe", name)["state"] == expected["state"]
     last = ("--checkpoint", "final")
     assert sha256_of(stored / ask(stored, "model", "pull", name, *last)["path"]) == expected["digests"][-1]
-    predicted = ask(stored, "predict", name, *last, *expected["predict"])
-    np.testing.assert_allclose(predicted["outputs"], expected["outputs"], 1e-5)
+    if Folder(stored / name).document()["spec"]["model"].get("exclude"):  # its personal layers would be untrained
+        assert "stayed at the clients" in fedjob("predict", name, *last, *expected["predict"], cwd=stored).stderr
+    else:
+        predicted = ask(stored, "predict", name, *last, *expected["predict"])
+        np.testing.assert_allclose(predicted["outputs"], expected["outputs"], 1e-5)
     status = Folder(stored / name).status()
     assert (
         sha256_of(stored / ask(stored, "model", "pull", name, "--force")["path"])
@@ -46,6 +49,10 @@ def test_no_field_of_a_job_is_lost(release):
     local = [json.loads(file.read_bytes()) for file in files]
     for document in [*local, release.read("cluster.json")["job"]]:
         today = dump(FederatedJob.from_document(document))
+        spec = document["spec"]
+        has_script = any(group.get("trainer", "").endswith(".py") for group in spec["clientGroups"])
+        if has_script or spec["strategy"]["name"] == "Scaffold":  # the migration drops a limit that never acted
+            spec["strategy"]["maxWeightRatio"] = None
         for part in ("spec", "status"):
             assert kept(today[part], document[part]) == document[part]
 
