@@ -45,7 +45,7 @@ def maps(cluster, home):
 
 
 def test_clients_evaluator_and_servers_run_the_code_as_a_local_run_does(cluster, home, call, folder, tmp_path):
-    file = a_project(folder, evaluation={"modes": ["Evaluator"]}, training={})
+    file = a_project(folder, evaluation={"modes": ["Evaluator"]})
     done = call("submit", file, "--watch", "--set", "spec.serve.replicas=1")
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.startswith("federatedjob.fedjob.dev/walk created\n")
@@ -170,7 +170,7 @@ def test_a_submitted_algorithm_runs_and_an_applied_one_needs_its_traits(cluster,
     assert run.files == ["tally.py", "tally_units.py"]
     with cluster.proxy() as proxy:
         kubeconfig = cluster.access.at(proxy.url).kubeconfig(folder / "proxied", home)
-        assert set(fedjob.open("tally", kubeconfig=kubeconfig).model()["w"].flat) == {25}
+        assert set(fedjob.open("tally", kubeconfig=kubeconfig).model()["w"].flat) == {0.25}
 
     spec = cluster.job(home, "tally")["spec"]
     for name, traits in (("undeclared", {}), ("misdeclared", {"traits": {}})):

@@ -39,7 +39,7 @@ class Tally(Algorithm):
 
     def update(self, state, totals):
         self.enter("update")
-        value = totals["seen"] * self.per_example * UNIT
+        value = totals["seen"] * self.per_example * UNIT / 100  # larger weights would be a divergence
         return state.replace(model={name: np.full_like(tensor, value) for name, tensor in state.model.items()})
 
     def report(self, state):
@@ -50,6 +50,6 @@ FAILURE = "No such file or directory: 'absent.txt' (tally.py, line 18)"
 
 
 def an_algorithm_project(folder: Path, **spec: Any) -> Path:
-    """Write the project, and return its manifest. Two clients have 50 examples each, so every weight becomes 25."""
+    """Write the project, and return its manifest. Two clients have 50 examples each, so every weight is 0.25."""
     write_files(folder, {"tally.py": SOURCE, "tally_units.py": "UNIT = 1"})
     return write_manifest(folder, a_job("tally", strategy={"name": NAME, "parameters": {"perExample": 0.25}}, **spec))

@@ -58,4 +58,5 @@ def commit_files(folder: Path, files: dict[str, str]) -> str:
 def a_project(folder: Path, **spec: Any) -> Path:
     """Write the project, and return the manifest of its job ``walk``."""
     write_files(folder, {**FILES, ".env": "A=1", "rows.csv": "1,0,0\n"})
+    spec = {"training": {}} | spec  # a setting that the trainer does not read fails a job
     return write_manifest(folder, a_job("walk", clients=1, group={"trainer": "walk.client:Walk"}, **spec))

@@ -11,7 +11,7 @@ MANY: dict[str, Any] = {"clients": 260, "packings": (7, 250)}
 
 
 def packed_job(folder: Path, clients: int, per_pod: int, trainer: str | None = None, **spec: Any) -> Path:
-    """Write a job with one group."""
+    """Write a job with one group. A trainer that loads no data needs ``data=None``."""
     group = {"name": "clients", "replicas": clients, "clientsPerPod": per_pod}
     defaults = {
         "rounds": 3,
@@ -21,7 +21,8 @@ def packed_job(folder: Path, clients: int, per_pod: int, trainer: str | None = N
         "clientGroups": [group | ({"trainer": trainer} if trainer else {})],
         "evaluation": {"modes": []},
     }
-    return write_manifest(folder, manifest("packed", **defaults | spec))
+    given = {key: value for key, value in (defaults | spec).items() if value is not None}
+    return write_manifest(folder, manifest("packed", **given))
 
 
 def completed(file: Path, name: str, *arguments: str) -> Folder:

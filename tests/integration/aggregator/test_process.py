@@ -74,7 +74,7 @@ def test_sigterm_stops_the_aggregator_cleanly_during_a_poll_and_an_upload(tmp_pa
 
 
 def test_a_connection_that_was_accepted_just_before_sigterm_gets_its_answer(tmp_path):
-    patient = "from fedjob_protocol import http_server; http_server.GRACE_SECONDS = 600"
+    patient = "from fedjob_protocol._http import server; server.GRACE_SECONDS = 600"
     with (
         aggregator(tmp_path / "data", **running_first(tmp_path, patient)) as program,
         socket.create_connection(program.address) as new,

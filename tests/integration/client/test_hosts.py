@@ -63,7 +63,7 @@ def test_rounded_updates_alone_and_in_a_partial_sum(tmp_path, spec):
 def test_a_trainer_with_state_whose_updates_are_clipped_and_limited(tmp_path, parameters):
     (tmp_path / "uneven.py").write_text(UNEVEN, encoding="utf-8")
     strategy = {"maxWeightRatio": 2, "parameters": parameters}
-    last = assert_same_results(tmp_path, **TWO, trainer="uneven:Uneven", strategy=strategy).rounds()[-1]
+    last = assert_same_results(tmp_path, **TWO, trainer="uneven:Uneven", data=None, strategy=strategy).rounds()[-1]
     judged = {(item.client, item.verdict) for item in last.judgements}
     assert judged >= {(3, "Limited"), *([(1, "Clipped"), (5, "Clipped")] if parameters else [])}
 
@@ -72,7 +72,7 @@ def test_a_trainer_with_state_whose_updates_are_clipped_and_limited(tmp_path, pa
 @pytest.mark.parametrize("trainer", [None, "uneven:Uneven"])
 def test_hundreds_of_clients(tmp_path, trainer):
     (tmp_path / "uneven.py").write_text(UNEVEN, encoding="utf-8")
-    data = {"name": "digits", "partition": {"scheme": "IID"}}
+    data = None if trainer else {"name": "digits", "partition": {"scheme": "IID"}}
     assert_same_results(tmp_path, **MANY, trainer=trainer, data=data, roundPolicy={"clientsPerRound": 100})
 
 

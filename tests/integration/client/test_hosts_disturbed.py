@@ -55,7 +55,7 @@ def steered(folder, *orders, clients=20, per_pod=14, **spec):
     (folder / "steered.py").write_text(TRAINER, encoding="utf-8")
     for order in orders:
         (folder / order).touch()
-    return packed_job(folder, clients, per_pod, "steered:Steered", **spec)
+    return packed_job(folder, clients, per_pod, "steered:Steered", data=None, **spec)
 
 
 @pytest.fixture(scope="module")

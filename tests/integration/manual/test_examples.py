@@ -10,11 +10,12 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import yaml
 from sklearn.linear_model import SGDClassifier
 
 from tests.integration.steering import invoke
 from tests.support.repository import ROOT, blocks
-from tests.support.runs import PROGRAMS, fedjob
+from tests.support.runs import PROGRAMS, fedjob, write_manifest
 
 EXAMPLES = ROOT / "examples"
 TWO_ROUNDS = "spec.rounds=2"
@@ -124,14 +125,14 @@ def test_the_programs_install_and_run_as_in_the_readme(tmp_path):
 
 
 def test_the_manifest_of_the_guide_runs_with_the_trainer_of_the_guide(tmp_path):
-    (code,) = [block for block in blocks(ROOT / "docs/training/trainer.md", "python") if "class MyTrainer:" in block]
-    manifest = blocks(ROOT / "docs/training/jobs.md", "yaml")[0]
+    guide = ROOT / "docs/training/trainer.md"
+    (code,) = [block for block in blocks(guide, "python") if "class MyTrainer:" in block]
+    manifest = yaml.safe_load(blocks(ROOT / "docs/training/jobs.md", "yaml")[0])
+    manifest["spec"] |= yaml.safe_load(blocks(guide, "yaml")[0])
     (tmp_path / "my_package").mkdir()
     (tmp_path / "my_package/client.py").write_text(code, encoding="utf-8")
-    file = tmp_path / "job.yaml"
-    file.write_text(manifest, encoding="utf-8")
-    overrides = ["spec.clientGroups[0].trainer=my_package.client:MyTrainer", "spec.clientGroups[0].replicas=3"]
-    assert accuracy(run_briefly(file, tmp_path, *overrides)) > 0.6
+    file = write_manifest(tmp_path, manifest)
+    assert accuracy(run_briefly(file, tmp_path, "spec.clientGroups[0].replicas=3")) > 0.6
 
 
 def test_the_guide_for_scikit_learn_trains_on_own_files_and_gives_the_model_back(tmp_path):

@@ -79,7 +79,7 @@ prometheus_client.CollectorRegistry.__init__, Application.__call__ = created, se
 def marked_job(folder, clients, per_pod, size, **spec):
     (folder / "marked.py").write_text(MARKED, encoding="utf-8")
     model = {"name": "own", "parameters": {"size": size}}
-    return packed_job(folder, clients, per_pod, "marked:Marked", model=model, **spec)
+    return packed_job(folder, clients, per_pod, "marked:Marked", model=model, data=None, **spec)
 
 
 def assert_same(secure, plain):

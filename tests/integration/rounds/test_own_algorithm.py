@@ -26,7 +26,7 @@ def test_neither_the_operators_process_nor_a_prediction_imports_it(tmp_path, mon
     run = job.run(tmp_path / "run")
     assert "tally" not in sys.modules
     (tmp_path / "tally.py").unlink()
-    assert run.predict([[1, 0, 0]])[0]["prediction"] == 50
+    assert run.predict([[1, 0, 0]])[0]["prediction"] == 0.5
 
 
 @pytest.mark.slow
@@ -52,7 +52,7 @@ def test_a_class_of_a_script_runs(tmp_path):
         timeout=runs.RUN_SECONDS,
         check=False,
     )
-    assert done.stdout == "200.0\n", done.stderr
+    assert done.stdout == "2.0\n", done.stderr
 
 
 @pytest.mark.slow
@@ -76,7 +76,7 @@ def test_a_resumed_run_notices_changed_code(tmp_path):
         pytest.warns(fedjob.FedjobWarning, match="its rounds ran different versions"),
     ):
         run = job.replace(rounds=folder.committed() + 3).run(folder.path, resume=True)
-    assert run.model()["w"].max() == 250
+    assert run.model()["w"].max() == 2.5
 
 
 @pytest.mark.slow
@@ -94,7 +94,7 @@ def test_a_server_runs_it_with_a_member_that_allows_it(tmp_path):
         finally:
             server.terminate()
         assert f"--algorithm {NAME}" in server.communicate()[0]
-    assert fedjob.open(session.path).model()["w"].max() == 12.5
+    assert fedjob.open(session.path).model()["w"].max() == 0.125
 
 
 @pytest.mark.slow

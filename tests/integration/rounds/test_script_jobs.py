@@ -87,11 +87,13 @@ def test_a_round_that_misses_its_deadline_counts_in_the_next_attempt(tmp_path):
 
 
 @pytest.mark.slow
-def test_settings_without_effect_are_named(tmp_path):
+def test_a_setting_without_effect_fails_the_job(tmp_path):
     text = edited(within="epoch.config.epochs")
-    folder = run(script_job(tmp_path, text, {"replicas": 2}, training={"epochs": 2, "learningRate": 0.5}))
-    warnings = " ".join(warning.message for warning in folder.status().warnings)
-    assert "did not read training.learningRate in" in warnings
+    file = script_job(tmp_path, text, {"replicas": 2}, training={"epochs": 2, "learningRate": 0.5})
+    done = fedjob("run", file, "--dir", "run", cwd=tmp_path)
+    status = Folder(tmp_path / "run").status()
+    assert (done.returncode, status.reason) == (1, "SettingIgnored")
+    assert "did not read training.learningRate in" in status.message
 
 
 @pytest.mark.parametrize(
