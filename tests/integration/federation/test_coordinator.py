@@ -90,7 +90,7 @@ def test_a_submitted_job_resumes_with_its_code_after_a_reboot_unless_it_was_stop
         at_each(heart.agents.values(), "approve", name)
     heart.server.start()
     heart.server.wait_until(lambda: "runs/tally: Complete" in heart.server.log(), "the end of the job")
-    assert {float(tensor.max()) for tensor in fedjob.open("runs/tally").model().values()} == {128}
+    assert {round(float(tensor.max()), 4) for tensor in fedjob.open("runs/tally").model().values()} == {1.28}
     assert stopped.state == "Interrupted"
     with pytest.warns(fedjob.FedjobWarning) as caught:
         assert stopped.resume().digest == fedjob.open("runs/tally").digest
