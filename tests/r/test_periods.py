@@ -107,7 +107,9 @@ def test_periods_and_stated_times_have_the_figures_of_r(seed, references):
     assert_close(summary.follow_up.median, reference["follow_up"])
     bounds = studied(table, f"{left} ~ 1", **common).survival_summary.follow_up
     assert bounds.at_least <= summary.follow_up.median <= (bounds.at_most or np.inf)
-    if strata and not case["weighted"]:
+    if case["errors"] == "cluster(family)":  # a family's rows are at risk together
+        assert summary.stratified_log_rank is None
+    elif strata and not case["weighted"]:
         assert_close(summary.stratified_log_rank.statistic, reference["log_rank"])
 
 

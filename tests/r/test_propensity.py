@@ -24,6 +24,11 @@ MODELS = [
     ("linear", "pressure ~ treat * age + stage"),
 ]
 CASES = [(*model, estimand) for model, estimand in product(MODELS, ESTIMANDS)]
+WITHIN_SUBGROUPS = {
+    "ill ~ treat * smoker + cluster(family)": "treat ~ (age + stage + log(crp)) * smoker",
+    "pressure ~ treat * age + stage": "treat ~ age * (stage + smoker + log(crp))",
+}
+"""The weights of a model with a modifier have to balance each of its subgroups."""
 QUITTING = (
     "qsmk ~ sex + race + age + I(age^2) + factor(education) + smokeintensity + I(smokeintensity^2) + smokeyrs"
     " + I(smokeyrs^2) + factor(exercise) + factor(active) + wt71 + I(wt71^2)"
@@ -103,7 +108,7 @@ def from_r(folder, tables, cases, propensity):
                 "model": model,
                 "formula": formula.replace("strata(.site)", by_site).removesuffix(" + cluster(family)"),
                 "clustered": "cluster" in formula,
-                "propensity": propensity,
+                "propensity": WITHIN_SUBGROUPS.get(formula, propensity),
                 "estimand": estimand,
             }
         )
@@ -113,6 +118,7 @@ def from_r(folder, tables, cases, propensity):
 
 def compare(table, case, propensity, expected):
     model, formula, estimand = case
+    propensity = WITHIN_SUBGROUPS.get(formula, propensity)
     result = studied(table, formula, model=model, propensity=propensity, estimand=estimand)
     ours = effects(result).values()
     assert [effect.estimate for effect in ours] == pytest.approx(expected["estimates"], rel=1e-6)

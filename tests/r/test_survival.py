@@ -111,5 +111,7 @@ def test_a_study_has_the_figures_of_r(seed, references):
     curves = survival.curves
     assert_close([[*dict(point).values()] for curve in curves for point in curve.points], r["points"])
     assert_close([(curve.events, curve.median, curve.median_low, curve.median_high) for curve in curves], r["medians"])
-    if r["log_rank"] is not None:
+    if "cluster" in case["formula"] and "came" not in case["formula"]:  # a family's rows are at risk together
+        assert survival.log_rank is None
+    elif r["log_rank"] is not None:
         assert_close(survival.log_rank.statistic, r["log_rank"])

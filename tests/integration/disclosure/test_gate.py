@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 import numpy as np
+import pandas as pd
 import pytest
 
 from fedjob_client._policy.audit import AuditReader
@@ -33,6 +34,7 @@ from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject
 
 DECADES = 10
+IF_REPEATED = "if patients have several rows: their number, and a further sum for each pair, for clustered errors"
 
 
 @dataclass(frozen=True)
@@ -148,7 +150,7 @@ def test_the_figures_before_round_1_pass_the_gate_too(tmp_path, monkeypatch):
         outline_of(analysis)
 
     def without_gate(table, inputs, limits):
-        return site_table.site_outline(table.frames, inputs, limits, is_partition=False)
+        return site_table.site_outline(table.frames, inputs, limits, table.settings, is_partition=False)
 
     monkeypatch.setattr(site_table.StudyTable, "outline", without_gate)
     with pytest.raises(DisclosureError, match="the answer in step InputSurvey is not declared"):
@@ -159,15 +161,17 @@ def test_a_study_has_no_queries_which_would_go_round_the_gate():
     assert not Study(formula="marker ~ age").traits.has_queries
 
 
-def test_what_has_passed_is_on_the_consent_screen_in_the_same_words(tmp_path):
-    project = LocalProject(tmp_path, patients(), statistics={"allowSiteEstimates": False})
+@pytest.mark.parametrize(("rows_each", "unsent"), [(1, {IF_REPEATED}), (2, set())])
+def test_what_has_passed_is_on_the_consent_screen_in_the_same_words(tmp_path, rows_each, unsent):
+    table = pd.concat([patients(), patients().eval("marker = marker + pulse / 50")][:rows_each])
+    project = LocalProject(tmp_path, table, statistics={"allowSiteEstimates": False})
     analysis = project.fit("marker ~ sex", by="sex", site_estimates=True, models={"robust": {"robust": True}})
     outline_of(analysis)
     member = analysis.members["north"]
     gate = member.table.site.gate
     steps = [*POLICY.statistics, *range(1, len(analysis.exchanges))]
     passed = {line for step in steps for line in gate.passed(step) or ()}
-    assert passed == set(POLICY.sent(member.config, site_consents(project._policies["north"])))
+    assert passed == set(POLICY.sent(member.config, site_consents(project._policies["north"]))) - unsent
     assert sent.site_estimate.declined in passed
     assert not any("robust" in line for line in gate.passed(1))
     assert all(site.effect.estimate is None for site in analysis.result.heterogeneity[0].sites)

@@ -4,6 +4,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedjob_protocol.algorithms import AlgorithmError
 from tests.integration.disclosure.patients import SITES, patients, with_women
 from tests.support.disclosure.project import LocalProject
 from tests.unit.workloads.studies.trials import effects, studied
@@ -168,6 +169,10 @@ def test_a_subset_with_one_incomplete_row_is_counted_together_with_it(tmp_path):
     assert "or incomplete: 61" in page(analysis)
 
 
-def test_patients_with_several_rows_are_warned_of_in_a_subset(tmp_path):
+def test_patients_with_several_rows_need_clustered_errors_in_a_subset(tmp_path):
     table = pd.concat([patients(), patients().eval("marker = marker + pulse / 50")])
-    assert "cluster()" in " ".join(LocalProject(tmp_path, table).fit("marker ~ age", subset=WOMEN).report.warnings)
+    project = LocalProject(tmp_path, table)
+    with pytest.raises(AlgorithmError, match="the errors have to be clustered; in a project, ask for that with robust"):
+        project.fit("marker ~ age", subset=WOMEN)
+    regression = project.fit("marker ~ age", subset=WOMEN, robust=True).result.regression
+    assert (regression.errors, regression.clusters) == ("Clustered", table.query(WOMEN).id.nunique())

@@ -21,9 +21,8 @@ from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
 from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import scripts_of
+from fedjob_operator._api.resolve import declared_paths, scripts_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.config import declared_paths
 from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._validation.rules import local_problems
 from fedjob_protocol._registry.builtin import DATA_SETS_WITH_PATH, STRATEGIES

@@ -30,6 +30,7 @@ from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import is_script, module_of
+from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import SURVEYED, TABLE, Outcome
 from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, StrategySettings, Weighting
@@ -51,6 +52,14 @@ def group_capacity(group: ClientGroup) -> int:
     if group.external is not None:
         return group_size(group)
     return max(group.max_replicas or 0, group_size(group))
+
+
+def declared_paths(spec: FederatedJobSpec) -> tuple[str, ...]:
+    """Return the paths of all data of a job, and of its initial model."""
+    paths: list[object] = [spec.model.init_from and spec.model.init_from.file]
+    for data in filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups))):
+        paths += [data.path, *map((data.parameters or {}).get, TEST_PATHS)]
+    return tuple(dict.fromkeys(path for path in paths if path and isinstance(path, str)))
 
 
 def federation_group(spec: FederatedJobSpec) -> ClientGroup | None:

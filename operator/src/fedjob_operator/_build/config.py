@@ -9,6 +9,7 @@ from fedjob_operator._api.group_training import training_of, unequal_amounts
 from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
+    declared_paths,
     is_secure,
     is_surveyed,
     project_of,
@@ -33,7 +34,6 @@ from fedjob_protocol._messages.group_data import effective_data, united_paramete
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
 from fedjob_protocol._registry.references import is_script
-from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
@@ -128,14 +128,6 @@ def client_config(
         hosts=len(hosted) if hosted else None,
         stateless=bool(group.stateless) and runs_own_code(spec, group) and not is_evaluator,
     )
-
-
-def declared_paths(spec: FederatedJobSpec) -> tuple[str, ...]:
-    """Return the paths of all data of a job, and of its initial model."""
-    paths: list[object] = [spec.model.init_from and spec.model.init_from.file]
-    for data in filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups))):
-        paths += [data.path, *map((data.parameters or {}).get, TEST_PATHS)]
-    return tuple(dict.fromkeys(path for path in paths if path and isinstance(path, str)))
 
 
 def server_config(job: FederatedJob, *, digest: str, model_url: str | None = None, **local: str | None) -> ClientConfig:

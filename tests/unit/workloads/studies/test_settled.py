@@ -10,6 +10,7 @@ from fedjob_client.errors import DataError
 from fedjob_client.testing import simulate
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.strategies._newton import Newton
+from fedjob_workloads._studies.rounds.census import Census
 from tests.unit.workloads.studies.trials import effects, studied, trial
 
 
@@ -132,3 +133,33 @@ def test_a_stray_level_is_refused_until_declared(stray):
 )
 def test_a_rare_level_may_resemble_another(common, rare):
     assert levels_of(diagnoses(*[common] * 79, rare), "pressure ~ icd") == 2
+
+
+@pytest.mark.parametrize("models", [{}, {"further": "level ~ I(dose > 0)"}], ids=["single", "plan"])
+@pytest.mark.parametrize(
+    ("settings", "errors", "starts"),
+    [
+        ({}, "Model", 1),
+        ({"formula": "Surv(days, raised) ~ dose + strata(.site)"}, "Model", 1),
+        ({"parameters": {"group": "patient_id"}}, "Clustered", 2),
+        ({"model": "poisson"}, "Robust", 2),
+    ],
+)
+def test_a_study_of_an_earlier_release_begins_again_only_for_other_errors(
+    monkeypatch, settings, errors, starts, models
+):
+    table = check_ups() if "parameters" in settings else check_ups().drop(columns="patient_id")
+    settings = {"formula": "raised ~ dose", "models": models, **settings}
+    expected = studied(table, **settings)
+    update, censuses = Census.update, []
+
+    def first_without_flag(*given):
+        censuses.append(dict(update(*given)))
+        if len(censuses) <= 1 + len(models):
+            del censuses[-1]["dependent"]
+        return censuses[-1]
+
+    monkeypatch.setattr(Census, "update", first_without_flag)
+    result = studied(table, **settings)
+    assert (result, result.regression.errors) == (expected, errors)
+    assert len(censuses) == (1 + starts) * (1 + len(models))  # it is repeated once in any case

@@ -16,7 +16,6 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.workload import WorkloadStatus
 from fedjob_protocol._codes.reasons import RAISED, Reason
-from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._schemas.study_result import StudyResult, with_site_names
 from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
@@ -47,6 +46,8 @@ class StudyStatus(WorkloadStatus):
 
     @override
     def attempt_failure(self, job: FederatedJob, failures: Sequence[FailedClient], /) -> tuple[Reason, str] | None:
+        from fedjob_protocol._privacy.masks import MasksError  # noqa: PLC0415 - a report needs no cryptography
+
         for failure in failures:
             # If the masks of secure aggregation do not cancel, the study is not at fault. The engine handles that.
             is_masks_error = str(MasksError()) in failure.message

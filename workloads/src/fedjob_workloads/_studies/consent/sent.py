@@ -75,7 +75,10 @@ def counts(_: StudyAtSite) -> Iterator[str]:
 @sum_kind(Need.NOTHING, Listed.REQUIRED)
 def flags(_: StudyAtSite) -> Iterator[str]:
     """Word the flags of round 1."""
-    yield "the kinds and codes of the variables, whether the formula's words and any rows occur, and the consents"
+    yield (
+        "the kinds and codes of the variables, whether the formula's words, any rows and repeated patients occur, "
+        "and the consents"
+    )
 
 
 @sum_kind(Need.NOTHING, Listed.REQUIRED)

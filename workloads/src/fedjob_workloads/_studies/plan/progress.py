@@ -6,6 +6,9 @@ Arrays and sums carry the name of their task: ``score`` of the task ``model`` is
 A study with one model fails with it. In a plan, a failed model keeps its reason, and the others go on; the main one
 still finishes Table 1. An error at a site always ends the job: if that site sent zeros instead, the total would be
 wrong, and its difference from an earlier one could show the site's own sums.
+
+A census before release 0.6.0 does not tell whether patients have several rows. The interrupted round may be sealed,
+so it stays as it was. The next one repeats the census, and the study begins again if its errors would be too small.
 """
 
 from collections.abc import Iterator, Mapping
@@ -44,6 +47,8 @@ from fedjob_workloads._studies.sections.table_one import TableOneSection
 
 DESCRIPTIVE: Final = (FlowSection, TableOneSection)
 """The sections that the main model keeps after a failure."""
+_RECOUNT: Final = "recount"
+"""The note that the interrupted round of an earlier release has ended."""
 
 
 class Progress:
@@ -60,10 +65,6 @@ class Progress:
         self._memories = _by_task(state.arrays)
         self._notes = dict(state.notes)
         """Also has the failures that planning finds. They follow from the state, so all programs find the same."""
-        if any(name.endswith(CENSUS) and "dependent" not in memory for name, memory in self._memories.items()):
-            # The checkpoint is of release 0.5.0, whose errors may be too small. So the study begins again.
-            self._memories = {}
-            self._notes = {}
         self._is_roll_call = self._is_plan and not self._memories and not state.preparation.design.clearance
 
     def ask(self) -> dict[str, StudySum]:
@@ -95,7 +96,7 @@ class Progress:
         totals_by_task = _by_task(totals.values)
         if self._is_roll_call:
             memory = roll_call.update(totals_by_task[ROLL_CALL], totals.weights)
-            return state.replace(arrays=prefixed(ROLL_CALL, as_arrays(memory)), notes={})
+            return state.replace(arrays=prefixed(ROLL_CALL, as_arrays(memory)))
         tasks = self._round
         memories = dict(self._memories)
         failures: dict[str, Exception] = {}
@@ -106,13 +107,18 @@ class Progress:
             except MODEL_ERRORS as error:
                 failures.setdefault(model, error)
         notes = dict(self._notes)  # a copy, since a commit may be repeated
+        for run, name in self._outdated.values():
+            notes[_RECOUNT] = "1"
+            view = View(run.census, {CENSUS: as_arrays(memories[name])})
+            if not view.is_outdated and (view.is_clustered or view.parameters.family.has_poisson_variance):
+                return state.replace(arrays={}, notes={})
         for model, failure in failures.items():
             self._record(notes, model, failure)
         return state.replace(arrays=as_arrays(_joined(memories)), notes=notes)
 
     def is_complete(self) -> bool:
         """Return whether no model has an open task."""
-        return next(self._open_tasks(), None) is None
+        return not self._outdated and next(self._open_tasks(), None) is None
 
     def failure(self, model: str) -> str | None:
         """Return the reason why a model cannot go on, or ``None``."""
@@ -122,6 +128,16 @@ class Progress:
     def run_of(self, model: str) -> ModelRun:
         """Return one model with its own memories."""
         return self._run_of(model, self._outcomes.get(model))
+
+    @cached_property
+    def _outdated(self) -> dict[str, tuple[ModelRun, str]]:
+        """The models whose census is of an earlier release, each with the name of that memory."""
+        names = {model: self._prefix(model) + CENSUS for model in self.selections}
+        return {
+            model: (self.run_of(model), name)
+            for model, name in names.items()
+            if name in self._memories and "dependent" not in self._memories[name]
+        }
 
     @cached_property
     def _outcomes(self) -> Mapping[str, PlanOutcome]:
@@ -161,7 +177,10 @@ class Progress:
         """The tasks of this round, with their models. Those that an upload has no room for wait for a later one."""
         tasks = []
         upload_size = 0
-        for model, task in self._open_tasks():
+        due = list(self._open_tasks())
+        if _RECOUNT in self._notes or not due:
+            due = [(model, run.census_task()) for model, (run, _) in self._outdated.items()] + due
+        for model, task in due:
             size = task.size
             is_first = upload_size == 0  # it never waits, or the study could not advance
             if is_first or upload_size + size <= MAX_EXACT:

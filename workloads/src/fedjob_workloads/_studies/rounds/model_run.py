@@ -65,10 +65,14 @@ class ModelRun:
     memories: Mapping[str, Memory]
     sections: Sequence[type[Section]]
 
+    def census_task(self) -> OpenTask:
+        """Return the first task."""
+        return OpenTask(CENSUS, self.census, {}, self.census.ask())
+
     def open_tasks(self) -> Iterator[OpenTask]:
         """Yield the tasks whose inputs are ready, and that have not ended."""
         if CENSUS not in self.memories:
-            yield OpenTask(CENSUS, self.census, {}, self.census.ask())
+            yield self.census_task()
             return
         view = View(self.census, self.memories)
         tasks: dict[str, Task] = {}

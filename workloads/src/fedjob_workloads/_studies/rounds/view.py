@@ -49,10 +49,14 @@ class View:
         self.clearance = census.clearance
         """In a project: the verdict of its sites, with the figures that none of them sends."""
 
-        self.is_clustered = self.formula.cluster is not None or bool(self.counts["dependent"])
+        self.is_outdated = "dependent" not in self.counts
+        """True if a release before 0.6.0 has taken the census. The tasks then stay those of that release."""
+        self.is_clustered = self.formula.cluster is not None or bool(self.counts.get("dependent"))
         """True with ``cluster()``, and if ``data.parameters.group`` shows that patients have several rows."""
         self.is_robust = self.is_clustered or self.parameters.has_robust_errors
         """True if the standard errors come from the sandwich estimator, which does not rely on the model's variance."""
+        if self.is_outdated and self.parameters.family.has_poisson_variance:
+            self.is_robust = self.is_clustered or self.parameters.robust or bool(self.parameters.propensity)
 
         # These are true if all sites consent. Each still checks its own policy before it answers.
         refuses_event_times, refuses_quantiles = self.counts["refusals"]
@@ -84,7 +88,9 @@ class View:
     def has_related_times(self) -> bool:
         """True if rows of one cluster within a site are at risk together, which a rank test does not allow for."""
         cluster = self.formula.cluster
-        return self.formula.start is None and bool(self.counts["dependent"] or (cluster and cluster.columns))
+        if self.is_outdated or self.formula.start is not None:
+            return False
+        return bool(self.counts["dependent"] or (cluster and cluster.columns))
 
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""

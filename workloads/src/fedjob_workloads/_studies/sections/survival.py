@@ -157,7 +157,7 @@ class SurvivalSection(Section):
 
     def _any_site_reports(self, name: str) -> bool:
         """Return whether any site has raised a flag in its summary of the follow-up."""
-        return bool(self.view.memory(FOLLOW_UP)[name])
+        return bool(self.view.memory(FOLLOW_UP).get(name))
 
     @property
     def _has_small_group(self) -> bool:

@@ -106,7 +106,7 @@ class SurvivalSummarySection(Section):
     def _log_rank(self) -> StratifiedLogRank | None:
         if not self._asks_for_log_rank or len(self._curves.levels) < 2:
             return None
-        if any(self.view.memory(FOLLOW_UP)[flag] for flag in ("recurs", "seems-to-recur", "fine-grid")):
+        if any(self.view.memory(FOLLOW_UP).get(flag) for flag in ("recurs", "seems-to-recur", "fine-grid")):
             return None
         if is_stratified_by_site(self.view.formula):
             return StratifiedLogRank(self.view, self._curves.levels, timeline=None)

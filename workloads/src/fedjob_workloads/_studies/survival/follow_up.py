@@ -36,6 +36,8 @@ _FLAGS: Final = {
     "small-group": "whether a group, or a step of the grid, is too small for a survival curve",
     "fine-grid": "whether the grid has too few events in a step for any curve",
 }
+_ALL_CURVES: Final = 2.0**20
+"""Before release 0.6.0, this value of ``small-group`` stood for ``fine-grid``. An interrupted round may be sealed."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +48,10 @@ class FollowUp(Task):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
-        return {name: sent.follow_up.sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
+        sums = {name: sent.follow_up.sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
+        if self.view.is_outdated:
+            del sums["fine-grid"]
+        return sums
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
@@ -59,7 +64,7 @@ class FollowUp(Task):
         # A row whose start and stop round to the same time has no length, and drops out with its event.
         loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
         withholds_curves = withheld.CURVES in frame.consent.withheld
-        return {
+        sums = {
             "time": times.stop.sum(),
             "offset": view.standardisation.design.offset(frame).sum(),
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
@@ -68,9 +73,13 @@ class FollowUp(Task):
             "small-group": float(withholds_curves or keeps_curves_whole(frame)),
             "fine-grid": float(withholds_curves),
         }
+        if view.is_outdated and sums.pop("fine-grid"):
+            sums["small-group"] = _ALL_CURVES
+        return sums
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
+        totals = {"fine-grid": float(totals["small-group"] >= _ALL_CURVES), **totals}
         means = {name: totals[name] / self.view.rows for name in _MEANS}
         flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
         return {DONE: 1, **means, **flags}
