@@ -81,13 +81,20 @@ def refused(api_server):
     return kubectl(api_server, "apply", CORPUS / "invalid")
 
 
+def with_training(stored):
+    """Return the stored spec with the defaults of `training` that depend on the model, which no CRD can state."""
+    parsed = dump(FederatedJob.from_document(stored))["spec"]["training"]
+    derived = parsed.keys() & {"optimizer", "batchSize", "learningRate", "learningRateSchedule"}
+    return stored["spec"] | {"training": {name: parsed[name] for name in derived} | stored["spec"]["training"]}
+
+
 @pytest.mark.parametrize("path", VALID, ids=lambda path: path.stem)
 def test_a_valid_manifest_becomes_the_same_object_in_both(created, applied, path):
     job = load_manifest(path)
     name, spec = job.metadata.name, dump(job)["spec"]
     assert created.refusal(path) + applied.refusal(path) == ""
-    assert created.objects[name]["spec"] == spec
-    assert applied.objects[name]["spec"] == without_nulls(spec)
+    assert with_training(created.objects[name]) == spec
+    assert with_training(applied.objects[name]) == without_nulls(spec)
     assert "status" not in created.objects[name]
 
 

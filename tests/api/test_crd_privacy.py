@@ -82,7 +82,7 @@ def test_submit_creates_no_job_under_an_older_crd(old_server, tmp_path, monkeypa
         "fedjob._cluster.client.Cluster.request",
         lambda *arguments, **query: request(*arguments, **{**query, "fieldValidation": validation}),
     )
-    with pytest.raises(fedjob.ClusterError, match=r"does not keep spec\.privacy"):
+    with pytest.raises(fedjob.ClusterError, match=r"spec\.privacy.*upgrade the chart with its CRD"):
         fedjob.Job.from_dict(document(privacy=SUMS)).submit(kubeconfig=old_server.kubeconfig(tmp_path / "config"))
     assert old_server.request("GET", JOBS).ok()["items"] == []
 

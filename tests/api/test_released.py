@@ -9,7 +9,7 @@ from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_restore import as_restored, continuing
 from tests.released.recording.on_api_server import use_a_cluster
 from tests.released.releases import LATEST, SINCE_0_2
-from tests.released.surface import broken, keys
+from tests.released.surface import broken, keys, unannounced
 
 
 def own_keys(outputs):
@@ -19,7 +19,8 @@ def own_keys(outputs):
 
 def test_the_keys_of_the_commands_for_clusters_are_kept(cluster, home, call, tmp_path):
     today = use_a_cluster(cluster, home, call, tmp_path)
-    assert broken(own_keys(LATEST.read("cluster.json")["outputs"]), own_keys(today["outputs"])) == []
+    gone = broken(own_keys(LATEST.read("cluster.json")["outputs"]), own_keys(today["outputs"]))
+    assert unannounced(gone, LATEST.steps()) == []
 
 
 @pytest.fixture(params=SINCE_0_2, ids=str)

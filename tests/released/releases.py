@@ -48,8 +48,13 @@ class Release:
 
     def broken(self, part, today):
         """Return the recorded names that are gone or demand more, unless the guide to upgrading names them."""
-        guide = (ROOT / "docs/reference/upgrading.md").read_text().partition(f"\n## From {self} ")[2]
-        return unannounced(broken((self.folder / part).read_text().splitlines(), today), guide.partition("\n## ")[0])
+        return unannounced(broken((self.folder / part).read_text().splitlines(), today), self.steps())
+
+    def steps(self):
+        """Return the section of the guide to upgrading that leads on from this release."""
+        return (
+            (ROOT / "docs/reference/upgrading.md").read_text().partition(f"\n## From {self} ")[2].partition("\n## ")[0]
+        )
 
     def checkout(self) -> Path:
         """Return the files of the commit. Needs the history of the repository."""

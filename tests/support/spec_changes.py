@@ -8,6 +8,7 @@ from pydantic import ValidationError
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.changes import immutable_changes
 from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.gpus import gpu_contradictions
 
 GROUP = {"name": "a", "replicas": 5, "maxReplicas": 8}
 OWN = {"name": "b", "replicas": 2, "trainer": "my.module:Trainer", "data": {"path": "/b"}}
@@ -290,7 +291,9 @@ def refusal(old: dict[str, Any], new: dict[str, Any]) -> str:
         specs = [FederatedJob.from_document(a_document(spec)).spec for spec in (old, new)]
     except ValidationError as error:
         return str(error)
-    return "\n".join(map(str, [*spec_problems(specs[1]), *immutable_changes(*specs)]))
+    operators_own = [*gpu_contradictions(specs[1])]  # the CRD has no such rules
+    problems = [problem for problem in spec_problems(specs[1]) if problem not in operators_own]
+    return "\n".join(map(str, [*problems, *immutable_changes(*specs)]))
 
 
 def a_document(spec: dict[str, Any], name: str = "x") -> dict[str, Any]:
