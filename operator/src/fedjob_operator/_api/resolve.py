@@ -194,11 +194,6 @@ def built_in_parameter(strategy: Strategy, name: str, default: Any = None) -> An
     return strategy.parameters.get(name, default) if has_parameter else default
 
 
-def is_newton(spec: FederatedJobSpec) -> bool:
-    """Return whether the job is an exact regression."""
-    return traits(spec).fits_regression
-
-
 def built_in_model(spec: FederatedJobSpec) -> ModelTraits:
     """Return the traits of the job's model; the defaults if only custom trainers use its name."""
     return model_traits(built_in_model_name(spec))

@@ -8,7 +8,7 @@ import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
-from fedjob_client._tables.missing_codes import missing_code_rows
+from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.statistics import summarise
 from fedjob_client._tables.trainer import TableTrainer
@@ -245,7 +245,8 @@ def test_only_the_site_learns_the_name_near_a_misspelt_one(tmp_path, settings):
     ],
 )
 def test_a_code_counts_only_if_it_lies_apart(usual, extremes, found):
-    assert missing_code_rows(np.array([*usual, *extremes], dtype=float)) == found
+    numbers = np.array([*usual, *extremes], dtype=float)
+    assert np.isin(numbers, missing_codes(numbers)).sum() == found
 
 
 def test_samples_of_one_population_rarely_stand_out():
@@ -254,7 +255,7 @@ def test_samples_of_one_population_rarely_stand_out():
         for values in (draw.normal(70, 12, 400), draw.lognormal(2, 1, 400), draw.exponential(2, 400)):
             parts = np.split(values.round(), [rows])
             own, others = (Sample(len(part), part.mean(), part.std()) for part in parts)
-            alarms += bool(own.deviation and is_far(own, others)) + bool(missing_code_rows(parts[0]))
+            alarms += bool(own.deviation and is_far(own, others)) + bool(missing_codes(parts[0]))
     assert alarms <= 3
 
 

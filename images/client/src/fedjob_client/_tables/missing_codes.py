@@ -25,11 +25,6 @@ _HEAP: Final = 3
 """So many rows with the same extreme value are a *heap*, which is unlikely to be chance."""
 
 
-def missing_code_rows(numbers: Array) -> int:
-    """Return the number of rows that seem to have a code for a missing value."""
-    return sum(rows for _, rows in _coded_ends(numbers))
-
-
 def missing_codes(numbers: Array, valid_keys: Collection[str] = ()) -> list[float]:
     """Return the numbers that seem to be codes for a missing value and are not declared valid, in ascending order."""
     codes: set[float] = set()
