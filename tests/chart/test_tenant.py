@@ -197,7 +197,12 @@ def cluster_commands(group, prefix=""):
 def a_table_job(folder):
     (folder / "rows.csv").write_text("x,y\n" + "".join(f"{row % 17},{row % 5 % 2}\n" for row in range(200)))
     (folder / "new.csv").write_text("x\n1\n15\n")
-    data = {"name": "table", "path": str(folder / "rows.csv"), "parameters": {"label": "y"}}
+    data = {
+        "name": "table",
+        "path": str(folder / "rows.csv"),
+        "parameters": {"label": "y"},
+        "partition": {"scheme": "IID"},
+    }
     return a_job("j", model={"name": "logistic"}, data=data, evaluation={"modes": ["Clients"]}, serve={"replicas": 1})
 
 
