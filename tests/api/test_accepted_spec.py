@@ -41,7 +41,10 @@ def test_a_swapped_parameter_does_not_change_the_report(cluster, home, apply, ca
     job["spec"]["strategy"]["parameters"] = {"formula": FORMULA, "subset": "age > 60"}
     apply(job)
     wait_until(lambda: "EditIgnored" in [event["reason"] for event in cluster.events(home)], "the Event")
-    assert report() == before
+    after = report()
+    (warning,) = [line for line in after["warnings"] if line not in before["warnings"]]
+    assert "has no effect" in str(warning)
+    assert after | {"warnings": before["warnings"]} == before
     assert "spec.strategy.parameters.subset has no effect" in call("describe", "study", "-n", home).stdout
 
     # As an operator before 0.4 has left it: the record then comes from the job's claim.

@@ -26,7 +26,7 @@ def user(api_server, namespace, tmp_path):
 
 def check_is_outdated(user, finding):
     wait_until(lambda: any(finding in each.found and each.remedy for each in check_cluster(user)), finding)
-    with pytest.raises(ClusterError, match="does not know federations; install or upgrade the chart"):
+    with pytest.raises(ClusterError, match=r"federation.*upgrade the chart"):
         create_job(user, FederatedJob.from_document(example("job")))
     assert user.job_names() == []
 

@@ -21,7 +21,7 @@ def ask_to_end(cluster, namespace, pod):
 def test_a_client_on_a_lost_node_is_replaced_although_its_pod_never_terminates(cluster, home, folder, tmp_path):
     hold(folder, 2)
     cluster.submit(home, a_steered_job("baseline", tmp_path / "baseline"))
-    cluster.submit(home, a_steered_job("j", folder))
+    cluster.submit(home, a_steered_job("j", folder, group={"stateless": True}))  # a pod with a claim has to wait
     cluster.until_committed(home, "j", 1)
 
     cluster.lose_node_of((home, "j-client-0-0"))

@@ -30,7 +30,7 @@ def test_a_job_is_stopped_opened_again_and_resumed(cluster, home, where, folder)
     fedjob.open("j", **where).resume().wait(on_round=seen.append)
     assert [row["round"] for row in seen] == [1, 2, 3]
     assert run.model().digest == run.verify().digest == cluster.status(home, "j")["model"]["digest"]
-    assert len(run.delete()) == 1
+    assert len(run.delete()) == 3, "the claims of the aggregator and of both clients are kept"
     with pytest.raises(fedjob.ClusterError) as gone:
         run.wait()
     assert gone.value.reason == "NotFound"
@@ -67,7 +67,8 @@ def kubeconfig_of(cluster, home, folder, user):
     return file
 
 
-def test_a_login_plugin_runs_again_when_its_token_is_refused(cluster, home, tmp_path):
+def test_a_login_plugin_runs_again_when_its_token_is_refused(cluster, home, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     version = "client.authentication.k8s.io/v1"
     for name, token in (("first", "expired"), ("second", cluster.access.token)):
         answer = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}}
