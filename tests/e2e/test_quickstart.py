@@ -53,7 +53,7 @@ def test_the_quick_start_works_verbatim(run):
     assert [*map(without_age, shown)] == [*map(without_age, expected.splitlines())]
     assert "phase: Complete" in run(look)
     left = Kubectl("fedjob-demo")
-    digest = left.status("digits")["model"]["digest"]
+    digest = left.status("digits")["best"]["digest"]
     assert f"digest: {digest}\n" in run(f"{select_cluster}\n{fetch}")
     assert f"sha256:{hashlib.sha256(MODEL.read_bytes()).hexdigest()}" == digest
     run(f"{select_cluster}\n{delete}")
