@@ -21,7 +21,7 @@ from bench.harness.machine import Others, describe, require_linux
 from bench.harness.report import Check, Row, Section
 from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.resolve import layout
-from fedjob_operator._api.status import MAX_RECENT_ROUNDS
+from fedjob_operator._api.status_rounds import MAX_RECENT_ROUNDS
 from fedjob_operator._api.types import Document, dump
 from fedjob_operator._api.v1alpha1 import GROUP, KIND, PLURAL, VERSION, FederatedJob
 from tests.support.cluster.apiserver import ASSETS_VARIABLE, ApiServer

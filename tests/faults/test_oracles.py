@@ -5,7 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import CommittedModel, Condition, FederatedJobStatus, RecentRound, Rounds
+from fedjob_operator._api.status import Condition, FederatedJobStatus
+from fedjob_operator._api.status_models import CommittedModel
+from fedjob_operator._api.status_rounds import RecentRound, Rounds
 from fedjob_operator._api.types import ConditionStatus as Is
 from fedjob_operator._api.types import Phase
 from tests.faults.allowances import Allowance

@@ -10,7 +10,10 @@ from hashlib import sha256
 from typing import Any, Literal, Self
 
 from fedjob_operator._api.resolve import layout
-from fedjob_operator._api.status import Clients, CommittedModel, CurrentRound, FederatedJobStatus, Images, Rounds
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import CommittedModel
+from fedjob_operator._api.status_pods import Clients, Images
+from fedjob_operator._api.status_rounds import CurrentRound, Rounds
 from fedjob_operator._api.types import IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.decide import decide

@@ -9,16 +9,9 @@ from dataclasses import replace
 from random import Random
 from typing import Any, TypeVar
 
-from fedjob_operator._api.status import (
-    BestModel,
-    CommittedModel,
-    Divergence,
-    FederatedJobStatus,
-    Metric,
-    Origin,
-    Recovery,
-    Startup,
-)
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import BestModel, CommittedModel, Divergence, Metric, Origin, Recovery
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import ConditionType, IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import Action, Call, task_key

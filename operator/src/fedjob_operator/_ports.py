@@ -6,7 +6,8 @@ On a cluster the API server provides pods and status; in ``fedjob run`` processe
 
 from typing import Protocol
 
-from fedjob_operator._api.status import FederatedJobStatus, Serving
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import AnyCall, CreatePod, DeletePod, FindOrigin, HubCall
 from fedjob_operator._core.state.observed import ModelServersSeen, OriginSeen, PodCheck, PodLog, PodView, SharedReport

@@ -41,7 +41,7 @@ from fedjob_operator._adapters.kube.sweep import Sweep
 from fedjob_operator._adapters.metrics import OperatorMetrics
 from fedjob_operator._api.problems import problems_of
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER
 from fedjob_operator._core.state.context import Platform

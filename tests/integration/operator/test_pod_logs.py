@@ -9,7 +9,7 @@ import pytest
 from fedjob_operator._adapters.kube.client import log_in
 from fedjob_operator._adapters.kube.documents import JobKey
 from fedjob_operator._adapters.kube.pod_logs import read_log
-from fedjob_operator._api.status import MAX_LOG
+from fedjob_operator._api.status_pods import MAX_LOG
 from fedjob_operator._ports import CallError
 from fedjob_protocol._http.threaded_server import Handler, ThreadedServer
 from tests.support.builders import pod

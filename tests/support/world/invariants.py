@@ -8,7 +8,8 @@ import numpy as np
 
 from fedjob_aggregator._rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
 from fedjob_operator._api.resolve import clients_per_round, over_select, traits
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import Action, OpenRound, StartTask

@@ -11,15 +11,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from fedjob_operator._api.status import (
-    Clients,
-    CommittedModel,
-    Condition,
-    CurrentRound,
-    FederatedJobStatus,
-    LayoutEntry,
-    ReplacedClient,
-)
+from fedjob_operator._api.status import Condition, FederatedJobStatus
+from fedjob_operator._api.status_models import CommittedModel
+from fedjob_operator._api.status_pods import Clients, LayoutEntry, ReplacedClient
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import MAX_CLIENTS, MAX_ROUNDS, ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.wire import MAX_SAFE_INTEGER

@@ -21,7 +21,8 @@ from fedjob._observer import observed_thread, warn
 from fedjob_operator._adapters.kube.documents import PODS
 from fedjob_operator._adapters.kube.pod_view import pod_uid
 from fedjob_operator._api.resolve import has_on_demand_pods
-from fedjob_operator._api.status import EndedPod, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import EndedPod
 from fedjob_operator._api.types import Document, Phase
 from fedjob_operator._api.v1alpha1 import JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator._core.state.clients import pod_name

@@ -12,7 +12,8 @@ from itertools import groupby
 from typing import Final
 
 from fedjob_operator._api.resolve import planned_rounds
-from fedjob_operator._api.status import ClientProgress, FederatedJobStatus, RecentRound, training_end
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_rounds import ClientProgress, RecentRound
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_title, member_name, own_name, pod_title

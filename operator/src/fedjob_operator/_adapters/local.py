@@ -28,7 +28,8 @@ from pydantic import ValidationError
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, program_name, read_job
 from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.results import WRITER_MODULE
-from fedjob_operator._api.status import FederatedJobStatus, Serving
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.code import algorithm_variables
 from fedjob_operator._build.config import client_config, ledger_variables

@@ -6,7 +6,7 @@ All code that reads ``localSteps``, ``epochs`` or ``batchSize`` for a client get
 from collections.abc import Sequence
 
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, Training
-from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 
 

@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, TypeAlias
 from pydantic import Field
 
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
-from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._policy.script_commands import ScriptCommand

@@ -7,7 +7,7 @@ owner. The operator neither has those nor calls the destination.
 from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec, Results
-from fedjob_operator._api.status import ResultsStatus
+from fedjob_operator._api.status_models import ResultsStatus
 from fedjob_operator._api.types import ResultsState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._privacy.secure_api import digest_of

@@ -14,7 +14,9 @@ from pydantic import Field
 from fedjob_operator._api.migration import as_begun, migrate
 from fedjob_operator._api.resolve import sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import CodeStatus, ColumnsStatus, KeptVolume, LayoutEntry
+from fedjob_operator._api.status_models import KeptVolume
+from fedjob_operator._api.status_pods import CodeStatus, LayoutEntry
+from fedjob_operator._api.status_sites import ColumnsStatus
 from fedjob_operator._api.types import Document, Index, Label, as_object
 from fedjob_operator._api.v1alpha1 import GROUP, JOB_LABEL, JOB_UID_LABEL
 from fedjob_protocol._privacy.secure_api import digest_of

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from fedjob_operator._api.resolve import federation_of, has_tls, is_secure
 from fedjob_operator._api.settings import NetworkSettings
-from fedjob_operator._api.status import Origin
+from fedjob_operator._api.status_models import Origin
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.key_ids import has_ed25519

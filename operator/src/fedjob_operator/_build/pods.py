@@ -16,7 +16,8 @@ from fedjob_operator._api.code import groups_with_code
 from fedjob_operator._api.resolve import federation_of, has_tls
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
-from fedjob_operator._api.status import Images, Serving
+from fedjob_operator._api.status_models import Serving
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator._api.workload import WorkloadRules, rules_of

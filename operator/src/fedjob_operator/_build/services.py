@@ -1,6 +1,6 @@
 """Build the two Services of a job: one for its aggregators, and one for the model servers of ``spec.serve``."""
 
-from fedjob_operator._api.status import Serving
+from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.names import (

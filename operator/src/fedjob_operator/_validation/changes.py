@@ -12,7 +12,7 @@ from fedjob_operator._api.accepted_spec import ALWAYS, WHILE_SUSPENDED
 from fedjob_operator._api.problems import Problem, path_of, show
 from fedjob_operator._api.resolve import group_capacity
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
-from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import dump
 
 _ABSENT: Final = object()

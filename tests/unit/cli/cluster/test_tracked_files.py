@@ -10,7 +10,7 @@ from fedjob import FedjobWarning
 from fedjob._cluster.code.packing import archive_for, archive_for_sites
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
-from fedjob_operator._api.status import KeptVolume
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.volumes import RECORD_ANNOTATION, VolumeRecord
 from fedjob_protocol._user_code.archive import MAX_FILES, digest_of, unpack

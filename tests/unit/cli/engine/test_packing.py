@@ -13,7 +13,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._local.machine import Machine, this_machine
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob_operator._adapters.local import JobFile
-from fedjob_operator._api.status import Clients
+from fedjob_operator._api.status_pods import Clients
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._validation.privacy import privacy_problems

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from fedjob._engine.sessions import session_job, session_summary
-from fedjob_operator._api.status import Metric
+from fedjob_operator._api.status_models import Metric
 from fedjob_operator._api.types import Phase
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_protocol._messages.registration import TrainingRequest

@@ -7,7 +7,9 @@ import pytest
 
 from fedjob.__main__ import cli
 from fedjob._results.description import description, facts, timeline
-from fedjob_operator._api.status import BestModel, CurrentRound, FederatedJobStatus, RecentRound
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import BestModel
+from fedjob_operator._api.status_rounds import CurrentRound, RecentRound
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_protocol._codes.reasons import HEALTHY, Reason
 from fedjob_protocol.aggregator_api import LoggedFailure

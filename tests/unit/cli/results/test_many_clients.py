@@ -15,7 +15,7 @@ from fedjob._results.description import description, facts, timeline
 from fedjob._results.progress import index_ranges, notices
 from fedjob._results.tracking import scalars
 from fedjob_operator._adapters.local import JobFile
-from fedjob_operator._api.status import Clients
+from fedjob_operator._api.status_pods import Clients
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import Cause, PodPhase

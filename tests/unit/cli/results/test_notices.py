@@ -2,7 +2,9 @@
 
 from fedjob._results.description import timeline
 from fedjob._results.progress import notices
-from fedjob_operator._api.status import CommittedModel, Divergence, JobWarning, RecentRound, Recovery
+from fedjob_operator._api.status import JobWarning
+from fedjob_operator._api.status_models import CommittedModel, Divergence, Recovery
+from fedjob_operator._api.status_rounds import RecentRound
 from tests.support.builders import a_job, at, chain_digest
 
 JOB = a_job().rounds(9).committed(5)

@@ -3,7 +3,8 @@
 import pytest
 
 from fedjob._results.progress import client_list, notices
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.inventory import ORDINARY
 from fedjob_protocol._codes.reasons import Reason

@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel, ValidationError
 
-from fedjob_operator._api.status import CurrentRound, Metric
+from fedjob_operator._api.status_models import Metric
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import (
     dump,
 )

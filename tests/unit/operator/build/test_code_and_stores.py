@@ -8,7 +8,8 @@ from fedjob_client.errors import SettingsError
 from fedjob_client.settings import read_config
 from fedjob_operator._adapters.kube.pod_view import view
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus, Images
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.lifecycle.acceptance import as_accepted
 from fedjob_operator._core.state.actions import CreatePod

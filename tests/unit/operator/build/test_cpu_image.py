@@ -3,7 +3,8 @@
 import pytest
 
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus, Images
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._build.limit_ranges import within
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.lifecycle.acceptance import as_accepted

@@ -1,7 +1,7 @@
 """Network policies for a job's pods."""
 
 from fedjob_operator._api.settings import JobSettings, NetworkSettings
-from fedjob_operator._api.status import Origin
+from fedjob_operator._api.status_models import Origin
 from fedjob_operator._build.access import network_policy
 from fedjob_operator._build.names import pod_labels
 from fedjob_operator._build.pods import build_pod

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus, Images
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.access import (
     CLIENTS_PER_SECRET,

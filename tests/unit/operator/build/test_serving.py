@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_operator._api.status import CommittedModel, Serving
+from fedjob_operator._api.status_models import CommittedModel, Serving
 from fedjob_operator._build.access import server_policy
 from fedjob_operator._build.pods import server_deployment
 from fedjob_operator._build.services import server_service

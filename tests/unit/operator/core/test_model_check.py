@@ -27,7 +27,7 @@ import pytest
 from fedjob_aggregator._rounds.machine import Claim, Event, LastRound, Open, State, Step
 from fedjob_aggregator._rounds.machine import step as real_step
 from fedjob_client._tasks import machine as task_machine
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.decide import decide

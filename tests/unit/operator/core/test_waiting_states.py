@@ -9,7 +9,7 @@ from fedjob._errors import ManifestError
 from fedjob._local.folder import RunFolder
 from fedjob._results.progress import notices
 from fedjob_operator._adapters.local import JobFile
-from fedjob_operator._api.status import Startup
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.scheduling.startup import claimed
 from fedjob_operator._core.state.actions import ListSites

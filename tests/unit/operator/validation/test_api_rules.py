@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import KeptVolume
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.volumes import VolumeRecord
 from fedjob_operator._validation.changes import immutable_changes
 from fedjob_operator._validation.contradictions import spec_problems

@@ -5,7 +5,7 @@ import json
 import pytest
 
 import fedjob
-from fedjob_operator._api.status import KeptVolume
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.volumes import VOUCHED_ANNOTATION, VolumeRecord
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._validation.contradictions import spec_problems

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import BestModel
+from fedjob_operator._api.status_models import BestModel
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from tests.support.builders import a_job, chain_digest

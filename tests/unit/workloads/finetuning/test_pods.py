@@ -6,7 +6,9 @@ import pytest
 
 from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus, Images, SurveyStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Images
+from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.lifecycle.acceptance import as_accepted
 from fedjob_operator._core.state.actions import CreatePod

@@ -15,7 +15,7 @@ import fedjob
 from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
-from fedjob_operator._api.status import BestModel
+from fedjob_operator._api.status_models import BestModel
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._report import sharing

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator._api.resolve import algorithm_name, evaluation_modes, strategy_settings, traits
-from fedjob_operator._api.status import BestModel
+from fedjob_operator._api.status_models import BestModel
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config

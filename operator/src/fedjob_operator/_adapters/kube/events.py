@@ -17,7 +17,8 @@ from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import EVENTS
 from fedjob_operator._adapters.kube.errors import ApiError
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionType, Document, Phase
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._build.names import MANAGER

@@ -9,7 +9,7 @@ import aiohttp
 from fedjob_operator._adapters.kube.client import TRY_SECONDS, Login
 from fedjob_operator._adapters.kube.documents import PODS, JobKey
 from fedjob_operator._adapters.kube.pod_view import one_line
-from fedjob_operator._api.status import MAX_LOG
+from fedjob_operator._api.status_pods import MAX_LOG
 from fedjob_operator._build.names import container_name
 from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.observed import PodLog, PodRole, PodView

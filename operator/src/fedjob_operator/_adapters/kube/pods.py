@@ -43,7 +43,8 @@ from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus, KeptVolume, Serving
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import KeptVolume, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, JOB_UID_LABEL, FederatedJob
 from fedjob_operator._build.access import (

@@ -26,7 +26,7 @@ from fedjob_operator._adapters.kube.documents import (
 from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import KeptVolume, Recovery
+from fedjob_operator._api.status_models import KeptVolume, Recovery
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator._api.v1alpha1 import JOB_LABEL, JOB_UID_LABEL, KIND, ROLE_LABEL, FederatedJob
 from fedjob_operator._api.volumes import (

@@ -12,7 +12,7 @@ from typing import Final
 from fedjob_operator._api.examples import job_traits
 from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import MAX_RESTARTED, BaselineStatus
+from fedjob_operator._api.status_models import MAX_RESTARTED, BaselineStatus
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import site_name

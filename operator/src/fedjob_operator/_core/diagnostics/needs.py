@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from fedjob_operator._api.resolve import clients_per_round, is_secure, min_reports, over_select, takes_mean, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import ModelSize
+from fedjob_operator._api.status_models import ModelSize
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 CHECKPOINTS: Final = 4

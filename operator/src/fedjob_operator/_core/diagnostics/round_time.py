@@ -18,7 +18,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, is_secure
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.state.clients import is_due
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.guests import training_pods

@@ -11,7 +11,8 @@ from typing import Final
 
 from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import FederatedJobStatus, ModelSize
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import ModelSize
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.needs import Need, Needs, masking_volume, needs
 from fedjob_operator._core.state.clients import pod_title

@@ -12,7 +12,8 @@ A job that has not started waits without pods. One that has started keeps them f
 from dataclasses import replace
 
 from fedjob_operator._api.resolve import federation_group, min_sites
-from fedjob_operator._api.status import FederatedJobStatus, JobFederation, SiteVerdict
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_sites import JobFederation, SiteVerdict
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.federation.projects import hub_refusal, site_refusal
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods

@@ -11,7 +11,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
-from fedjob_operator._api.status import JobFederation, training_end
+from fedjob_operator._api.status import training_end
+from fedjob_operator._api.status_sites import JobFederation
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._core.diagnostics.needs import extra_seconds
 from fedjob_operator._core.state.actions import Action, Announce, ShareCode, ShareReport

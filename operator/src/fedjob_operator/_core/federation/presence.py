@@ -12,7 +12,8 @@ from datetime import datetime
 from math import ceil
 
 from fedjob_operator._api.resolve import evaluation_modes, is_secure, min_sites
-from fedjob_operator._api.status import FederatedJobStatus, JobFederation
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_sites import JobFederation
 from fedjob_operator._api.types import EvaluationMode, OnQuorumLoss, Phase
 from fedjob_operator._core.state.conditions import missing_clients, progressing
 from fedjob_operator._core.state.context import Context, Step

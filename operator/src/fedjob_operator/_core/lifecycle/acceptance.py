@@ -17,7 +17,8 @@ from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_title, layout, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import FederatedJobStatus, Startup, training_end
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.federation.admission import hold

@@ -12,7 +12,9 @@ from dataclasses import replace
 from datetime import datetime
 
 from fedjob_operator._api.resolve import federation_of, has_on_demand_pods
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, KeptVolume
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import KeptVolume
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.volumes import VolumeRecord
 from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
 from fedjob_operator._core.scheduling.selection import draw

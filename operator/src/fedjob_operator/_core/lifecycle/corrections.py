@@ -9,7 +9,8 @@ from typing import Final
 
 from fedjob_operator._api.accepted_spec import pod_fields
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import Correction, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Correction
 from fedjob_operator._core.lifecycle.acceptance import check_pods
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
 from fedjob_operator._core.scheduling.startup import begin_startup, without_attempt

@@ -15,13 +15,9 @@ from dataclasses import replace
 from datetime import datetime
 
 from fedjob_operator._api.results import destination_of, folder_text, located, receipt
-from fedjob_operator._api.status import (
-    FederatedJobStatus,
-    ResultsStatus,
-    Startup,
-    TrainingEnd,
-    training_end,
-)
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_models import ResultsStatus, TrainingEnd
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import ConditionType, ResultsState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.task_pods import TaskPod, next_ordinal

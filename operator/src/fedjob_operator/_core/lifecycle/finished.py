@@ -12,7 +12,9 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob_operator._api.resolve import is_secure
-from fedjob_operator._api.status import AggregatorStatus, CommittedModel, FederatedJobStatus, Serving, training_end
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_models import CommittedModel, Serving
+from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator._core.federation.announcements import hub_needs_aggregator, is_publishing

@@ -4,7 +4,7 @@ from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.resolve import built_in_model
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.workload import rules_of
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION
 

@@ -9,7 +9,8 @@ The lock stays for the rest of the job. Until round 1, a change of the pod for w
 from typing import Final
 
 from fedjob_operator._api.code import groups_with_code, needs_preparation
-from fedjob_operator._api.status import CodeStatus, FederatedJobStatus, has_opened_round_1
+from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1
+from fedjob_operator._api.status_pods import CodeStatus
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.task_pods import TaskPod, next_ordinal

@@ -14,7 +14,8 @@ from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import project_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus, has_ended, training_end
+from fedjob_operator._api.status import FederatedJobStatus, has_ended, training_end
+from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import GROUP, FederatedJob
 from fedjob_operator._core.lifecycle.upgrade import why_refused

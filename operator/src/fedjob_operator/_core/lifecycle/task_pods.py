@@ -6,7 +6,7 @@ Such a pod has no slot. Only the one with the ordinal in the status counts, and 
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from fedjob_operator._api.status import MAX_RESULTS_ORDINAL
+from fedjob_operator._api.status_pods import MAX_RESULTS_ORDINAL
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.inventory import creation_reason, is_unreachable, unreachable_at

@@ -26,7 +26,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
-from fedjob_operator._api.status import MAX_STOPPED_PODS, FederatedJobStatus, ReplacedClient, StoppedPod
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import MAX_STOPPED_PODS, ReplacedClient, StoppedPod
 from fedjob_operator._core.state.actions import Action, CreatePod, DeletePod
 from fedjob_operator._core.state.clients import PodSlot
 from fedjob_operator._core.state.context import Context, Step

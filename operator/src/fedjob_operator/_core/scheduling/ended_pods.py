@@ -13,7 +13,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
-from fedjob_operator._api.status import MAX_ENDED_PODS, MAX_LOG, EndedPod, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import MAX_ENDED_PODS, MAX_LOG, EndedPod
 from fedjob_operator._core.scheduling.pods import kept_pods
 from fedjob_operator._core.state.actions import Action, DeletePod, ReadLog
 from fedjob_operator._core.state.context import Context, Step

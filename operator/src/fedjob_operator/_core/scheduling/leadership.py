@@ -17,7 +17,8 @@ from datetime import timedelta
 from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus, StandbyStatus, training_end
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_pods import AggregatorStatus, StandbyStatus
 from fedjob_operator._core.state.actions import Action, Appoint, WatchRound
 from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.conditions import failed, progressing, unanswered_call

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable
 from datetime import datetime
 
 from fedjob_operator._api.resolve import clients_per_round, evaluation_modes, min_clients, over_select
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import EvaluationMode, IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.quorum import quorum_loss

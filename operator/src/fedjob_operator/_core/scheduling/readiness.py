@@ -5,7 +5,8 @@ and AggregatorReady, whose messages name a cause that the user can fix if there 
 """
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
-from fedjob_operator._api.status import AggregatorStatus, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._core.scheduling.gpu_use import with_gpu_use
 from fedjob_operator._core.scheduling.leadership import leadership_condition, with_standbys

@@ -10,7 +10,9 @@ pod with several clients. A member is a client that its site starts, so the oper
 
 from collections.abc import Iterable, Mapping
 
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, ReplacedClient
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import ReplacedClient
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.state.clients import pod_index, wanted_clients
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.guests import training_pods

@@ -17,7 +17,10 @@ from math import ceil
 from typing import Final
 
 from fedjob_operator._api.spec import JobCheckpoint
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, Origin, Startup
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import Origin
+from fedjob_operator._api.status_pods import Startup
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import Checkpoint, ConditionType, IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods

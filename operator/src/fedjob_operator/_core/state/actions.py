@@ -15,7 +15,7 @@ from typing import ClassVar
 from typing_extensions import override
 
 from fedjob_operator._api.spec import JobCheckpoint
-from fedjob_operator._api.status import Origin
+from fedjob_operator._api.status_models import Origin
 from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState

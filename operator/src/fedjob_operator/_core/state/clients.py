@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from fedjob_operator._api.resolve import evaluation_modes, group_capacity, group_size
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
-from fedjob_operator._api.status import LayoutEntry
+from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.roles import PodRole

@@ -20,7 +20,6 @@ from fedjob_operator._api.resolve import (
 )
 from fedjob_operator._api.status import (
     MAX_WARNINGS,
-    AggregatorStatus,
     Condition,
     FederatedJobStatus,
     JobWarning,
@@ -28,6 +27,7 @@ from fedjob_operator._api.status import (
     resulting_metrics,
     training_end,
 )
+from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import ReadState

@@ -16,7 +16,8 @@ from typing import Final, Self
 
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import FederatedJobStatus, Images
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import Action
 from fedjob_operator._core.state.clients import PodSlot

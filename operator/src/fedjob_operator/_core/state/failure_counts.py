@@ -13,7 +13,8 @@ from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator._api.status import FederatedJobStatus, PodTally
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import PodTally
 from fedjob_operator._core.state.clients import PodSlot
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason

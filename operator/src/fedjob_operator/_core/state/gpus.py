@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from fedjob_operator._api.resolve import federation_group, has_on_demand_pods
-from fedjob_operator._api.status import FederatedJobStatus, Gpus, training_end
+from fedjob_operator._api.status import FederatedJobStatus, training_end
+from fedjob_operator._api.status_pods import Gpus
 from fedjob_operator._api.types import as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import PodSlot, needs_evaluator, wanted_pods

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import pod_index
 

@@ -12,7 +12,7 @@ from enum import StrEnum
 from signal import Signals
 from typing import Final, Self
 
-from fedjob_operator._api.status import Origin
+from fedjob_operator._api.status_models import Origin
 from fedjob_operator._api.volumes import VolumeRecord
 from fedjob_operator._core.state.contention import Contention
 from fedjob_operator._core.state.roles import PodRole as PodRole  # noqa: PLC0414 - exported

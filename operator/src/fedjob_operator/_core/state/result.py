@@ -2,7 +2,7 @@
 
 from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.resolve import traits
-from fedjob_operator._api.status import BestModel, CommittedModel, Metric
+from fedjob_operator._api.status_models import BestModel, CommittedModel, Metric
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.reasons import Reason
 

@@ -10,7 +10,8 @@ from typing import Final
 
 from fedjob_operator._api.problems import Problem, suggestion
 from fedjob_operator._api.resolve import clients_per_round, federation_of, num_clients, project_of, sites_of
-from fedjob_operator._api.status import FederatedJobStatus, JobFederation, SiteVerdict
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_sites import JobFederation, SiteVerdict
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import Announce, ListSites
 from fedjob_operator._core.state.clients import groups_of

@@ -5,7 +5,7 @@ calls `heed_absence` before it drives the round, for the two cases in which they
 """
 
 from fedjob_operator._api.resolve import traits
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import OnQuorumLoss
 from fedjob_operator._core.scheduling.leaving_out import leaves_out, policy_obstacle
 from fedjob_operator._core.scheduling.selection import draw

@@ -10,15 +10,13 @@ from functools import partial
 from typing import Final
 
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import (
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import BestModel, CommittedModel, Metric
+from fedjob_operator._api.status_rounds import (
     MAX_CONTRIBUTORS,
     MAX_JUDGEMENTS,
     MAX_RECENT_ROUNDS,
-    BestModel,
-    CommittedModel,
-    FederatedJobStatus,
     JudgedClient,
-    Metric,
     RecentRound,
 )
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after

@@ -14,7 +14,8 @@ from typing import Final
 
 from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, JobWarning, PrivacyStatus
+from fedjob_operator._api.status import FederatedJobStatus, JobWarning
+from fedjob_operator._api.status_rounds import CurrentRound, PrivacyStatus
 from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context, Step

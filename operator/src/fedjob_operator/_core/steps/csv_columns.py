@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final, TypeVar
 
 from fedjob_operator._api.resolve import built_in_data, has_on_demand_pods, min_reports
-from fedjob_operator._api.status import ColumnsStatus
+from fedjob_operator._api.status_sites import ColumnsStatus
 from fedjob_operator._core.state.clients import client_group, site_name
 from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step

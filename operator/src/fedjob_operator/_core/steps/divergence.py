@@ -15,7 +15,8 @@ from typing import Final
 
 from fedjob_operator._api.resolve import min_reports, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import CommittedModel, Divergence, FederatedJobStatus, Recovery
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import CommittedModel, Divergence, Recovery
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._core.state.clients import is_due
 from fedjob_protocol._codes.metric_names import training_loss

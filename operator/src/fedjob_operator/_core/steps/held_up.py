@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from fedjob_operator._api.resolve import evaluation_modes, is_secure, min_reports
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionType, EvaluationMode
 from fedjob_operator._core.scheduling.leaving_out import policy_obstacle
 from fedjob_operator._core.state.conditions import progressing

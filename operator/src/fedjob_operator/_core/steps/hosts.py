@@ -10,7 +10,7 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import CountExamples
 from fedjob_operator._core.state.clients import clients_per_pod, hosted_clients

@@ -17,7 +17,8 @@ from fedjob_operator._api.resolve import (
     update_weighting,
     weight_limit,
 )
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import IntentState, LateJoiners
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.clients import client_indices

@@ -23,7 +23,8 @@ from fedjob_operator._api.resolve import (
     traits,
     update_weighting,
 )
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import IntentState
 from fedjob_operator._core.scheduling.on_demand_pods import last_progress
 from fedjob_operator._core.scheduling.startup import await_model_url, initial_model

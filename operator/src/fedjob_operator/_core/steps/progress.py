@@ -12,13 +12,8 @@ from itertools import islice
 from typing import Final
 
 from fedjob_operator._api.resolve import client_privacy, traits
-from fedjob_operator._api.status import (
-    MAX_PROGRESS_CLIENTS,
-    ClientProgress,
-    CurrentRound,
-    FederatedJobStatus,
-    RoundProgress,
-)
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import MAX_PROGRESS_CLIENTS, ClientProgress, CurrentRound, RoundProgress
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._core.state.actions import ReadProgress
 from fedjob_operator._core.state.context import Context, Step

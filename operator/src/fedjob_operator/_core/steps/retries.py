@@ -17,7 +17,8 @@ from datetime import timedelta
 from typing import Final
 
 from fedjob_operator._api.resolve import is_secure
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionType, OnQuorumLoss
 from fedjob_operator._core.diagnostics.model_signatures import reported_disagreement
 from fedjob_operator._core.diagnostics.sizing import full_volume_advice

@@ -22,7 +22,8 @@ from fedjob_operator._api.resolve import (
     has_on_demand_pods,
     traits,
 )
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.model_signatures import (
     compare_evaluations,

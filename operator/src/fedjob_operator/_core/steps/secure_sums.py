@@ -21,7 +21,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator._api.status import FederatedJobStatus, SecureSum
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._core.diagnostics.needs import extra_seconds
 from fedjob_operator._core.scheduling.leaving_out import leaves_out
 from fedjob_operator._core.state.actions import AskParty, CallRoll

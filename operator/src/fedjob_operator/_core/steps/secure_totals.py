@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, reduce
 
-from fedjob_operator._api.status import SealedSum, SecureSum
+from fedjob_operator._api.status_rounds import SealedSum, SecureSum
 from fedjob_operator._core.state.actions import AskClients
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.context import Context, Step

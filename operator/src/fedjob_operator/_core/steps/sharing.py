@@ -14,7 +14,9 @@ from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.stateless import is_stateless
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, LayoutEntry
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import LayoutEntry
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.scheduling.deal import deal
 from fedjob_operator._core.state.clients import client_group, clients_per_pod, groups_of, pod_clients
 from fedjob_operator._core.state.context import Context

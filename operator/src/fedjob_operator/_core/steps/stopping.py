@@ -8,10 +8,8 @@ from collections.abc import Mapping
 
 from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.status import (
-    BestModel,
-    FederatedJobStatus,
-)
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import BestModel
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion

@@ -27,7 +27,8 @@ from fedjob_operator._api.resolve import (
     project_of,
     traits,
 )
-from fedjob_operator._api.status import CurrentRound, SurveyStatus
+from fedjob_operator._api.status_rounds import CurrentRound
+from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._api.types import OnQuorumLoss
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._core.diagnostics.member_advice import with_member_advice

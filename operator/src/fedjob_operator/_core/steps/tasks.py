@@ -13,7 +13,7 @@ from typing import Any
 
 from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
-from fedjob_operator._api.status import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
 from fedjob_operator._core.scheduling.startup import model_origin

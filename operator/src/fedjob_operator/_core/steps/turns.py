@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, min_reports
-from fedjob_operator._api.status import CurrentRound, FederatedJobStatus, Turns
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import CurrentRound, Turns
 from fedjob_operator._core.scheduling.gpu_shortage import giving
 from fedjob_operator._core.scheduling.on_demand_pods import last_progress
 from fedjob_operator._core.scheduling.pods import plan_pods

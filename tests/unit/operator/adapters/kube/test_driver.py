@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 from fedjob_operator import _driver as drivers
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, SERVICES
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.context import Platform
 from fedjob_operator._driver import Dependencies, JobDriver

@@ -5,7 +5,9 @@ from functools import partial
 import pytest
 
 from fedjob_operator._adapters.kube.events import BURST, MAX_WAITING, WINDOW_SECONDS, EventWriter, changes, event
-from fedjob_operator._api.status import Clients, CurrentRound, FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import Clients
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import Phase
 from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import JobBuilder, at

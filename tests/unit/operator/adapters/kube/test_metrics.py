@@ -6,7 +6,8 @@ import pytest
 from prometheus_client import generate_latest
 
 from fedjob_operator._adapters.metrics import OperatorMetrics
-from fedjob_operator._api.status import Metric, RecentRound
+from fedjob_operator._api.status_models import Metric
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.conditions import finish
 from fedjob_operator._core.state.observed import PodPhase, PodRole

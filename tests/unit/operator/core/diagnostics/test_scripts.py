@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_operator._api.status import FederatedJobStatus, RecentRound
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._core.diagnostics.scripts import is_untrained
 from tests.support.builders import a_job, contribution, record
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import ModelSize
+from fedjob_operator._api.status_models import ModelSize
 from fedjob_operator._core.diagnostics.needs import extra_seconds, needs
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import Reason

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from fedjob_operator._api.resolve import num_clients, sites_of
-from fedjob_operator._api.status import Divergence, FederatedJobStatus, KeptVolume, Origin, Recovery
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import Divergence, KeptVolume, Origin, Recovery
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.volumes import VolumeRecord, recorded_spec

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import Images
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Phase
 from fedjob_operator._core.state.actions import CheckPods, CreatePod, OpenRound
 from fedjob_operator._core.state.context import Platform

@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_operator._api.status import CommittedModel, KeptVolume, Recovery, Startup
+from fedjob_operator._api.status_models import CommittedModel, KeptVolume, Recovery
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._core.state.actions import CreatePod, ReadRounds
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import RoundLog

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.results import receipt
-from fedjob_operator._api.status import KeptVolume
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.types import Phase, ResultsState, dump
 from fedjob_operator._core.state.actions import CreatePod, Dismiss
 from fedjob_operator._core.state.observed import Cause, PodPhase, PodRole

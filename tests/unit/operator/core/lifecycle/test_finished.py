@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import Serve
-from fedjob_operator._api.status import AggregatorStatus
+from fedjob_operator._api.status_pods import AggregatorStatus
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.lifecycle.finished import SERVE_UNTIL
 from fedjob_operator._core.state.actions import CreatePod, DeleteJob, DeletePod, Dismiss

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.settings import CodeSettings, JobSettings
-from fedjob_operator._api.status import KeptVolume
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.volumes import VolumeRecord
 from fedjob_operator._core.state.actions import CreatePod, ReadLog

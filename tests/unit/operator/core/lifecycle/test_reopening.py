@@ -4,7 +4,8 @@ import pytest
 
 from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.results import located
-from fedjob_operator._api.status import CommittedModel, PrivacyStatus, SecureSum, Serving, TrainingEnd
+from fedjob_operator._api.status_models import CommittedModel, Serving, TrainingEnd
+from fedjob_operator._api.status_rounds import PrivacyStatus, SecureSum
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, FederatedJob
 from fedjob_operator._build.pods import server_deployment

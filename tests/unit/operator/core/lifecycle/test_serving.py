@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import BestModel, CommittedModel, Serving
+from fedjob_operator._api.status_models import BestModel, CommittedModel, Serving
 from fedjob_operator._core.state.actions import ServeModel
 from fedjob_operator._core.state.observed import ModelServersSeen
 from fedjob_protocol._codes.reasons import Reason

@@ -2,7 +2,9 @@
 
 import pytest
 
-from fedjob_operator._api.status import Images, JobWarning, SecureSum
+from fedjob_operator._api.status import JobWarning
+from fedjob_operator._api.status_pods import Images
+from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.lifecycle.upgrade import step_before_upgrade
 from fedjob_operator._core.state.actions import CreatePod, DeletePod

@@ -3,7 +3,8 @@
 import pytest
 
 from fedjob_operator._api.spec import JobCheckpoint
-from fedjob_operator._api.status import BestModel, Origin, RecentRound
+from fedjob_operator._api.status_models import BestModel, Origin
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._api.types import Phase
 from fedjob_operator._build.access import origin_policy
 from fedjob_operator._core.scheduling.startup import choose_checkpoint

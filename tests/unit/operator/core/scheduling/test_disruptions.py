@@ -9,7 +9,7 @@ import pytest
 from fedjob._results.description import description, timeline
 from fedjob_operator._adapters.kube.events import changes
 from fedjob_operator._adapters.kube.pod_view import view
-from fedjob_operator._api.status import RecentRound
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import CreatePod, DeletePod

@@ -7,7 +7,8 @@ import pytest
 
 from fedjob._results.remedies import remedy_for
 from fedjob_operator._api.giving_way import FailedTrials, GivingWay, Trial, TrialRole
-from fedjob_operator._api.status import SecureSum, Startup
+from fedjob_operator._api.status_pods import Startup
+from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._core.scheduling.giving_way import first_offer
 from fedjob_operator._core.scheduling.pods import QUEUE_LABEL

@@ -6,7 +6,7 @@ import pytest
 
 from fedjob._results.description import description
 from fedjob_operator._adapters.kube.events import changes
-from fedjob_operator._api.status import RecentRound
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._core.state.actions import CreatePod, FetchInfo
 from fedjob_operator._core.state.gpus import gpu_limits, gpus_of, names_gpu
 from fedjob_operator._core.state.observed import Cause, PodPhase

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import Clients
+from fedjob_operator._api.status_pods import Clients
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
 from tests.support.builders import a_job, at, decided, of_type, only, seen, settled

@@ -5,7 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from fedjob_operator._api.status import AggregatorStatus, CurrentRound
+from fedjob_operator._api.status_pods import AggregatorStatus
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionType, IntentState, Phase
 from fedjob_operator._core.state.actions import Appoint, CreatePod, OpenRound, ReadState, WatchRound
 from fedjob_operator._core.state.observed import PodPhase, PodRole, ReplicaSeen

@@ -1,6 +1,6 @@
 """``clientPods: PerRound``: pod lifetimes, wave order and prestarted pods."""
 
-from fedjob_operator._api.status import Gpus
+from fedjob_operator._api.status_pods import Gpus
 from fedjob_operator._api.types import ConditionStatus, ConditionType, IntentState, Phase
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import CreatePod, DeletePod, OpenRound, WatchRound

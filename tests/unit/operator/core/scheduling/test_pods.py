@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from fedjob_operator._api.status import Startup
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.scheduling.pods import plan_pods, replacement_delay
 from fedjob_operator._core.state.actions import CreatePod, DeletePod, FetchInfo, ReadState

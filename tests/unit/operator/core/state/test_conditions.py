@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_operator._api.status import FederatedJobStatus, Metric
+from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_models import Metric
 from fedjob_operator._api.types import ConditionType, IntentState, Phase
 from fedjob_operator._core.state.conditions import (
     TERMINAL,

@@ -1,6 +1,6 @@
 """GPUs in the status: requested, allocated, pending and not found."""
 
-from fedjob_operator._api.status import Gpus
+from fedjob_operator._api.status_pods import Gpus
 from fedjob_operator._api.types import ConditionStatus, ConditionType
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import PodPhase, PodRole

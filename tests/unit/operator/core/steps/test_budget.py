@@ -2,7 +2,9 @@
 
 import pytest
 
-from fedjob_operator._api.status import BestModel, Divergence, KeptVolume, PrivacyStatus, Startup
+from fedjob_operator._api.status_models import BestModel, Divergence, KeptVolume
+from fedjob_operator._api.status_pods import Startup
+from fedjob_operator._api.status_rounds import PrivacyStatus
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import OpenRound, ReadRounds
 from fedjob_protocol._codes.reasons import Reason

@@ -12,7 +12,8 @@ from fedjob_client._program.service import Service, load_job
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.settings import Settings
 from fedjob_operator._adapters.http import HttpPrograms
-from fedjob_operator._api.status import SecureSum, SurveyStatus
+from fedjob_operator._api.status_rounds import SecureSum
+from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._core.state.actions import AskClients, AskParty, FetchInfo, OpenRound
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._http.application import Application

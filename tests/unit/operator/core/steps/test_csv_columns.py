@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import ColumnsStatus
+from fedjob_operator._api.status_sites import ColumnsStatus
 from fedjob_operator._core.state.actions import StartTask
 from fedjob_protocol._tables.csv_columns import CsvColumns, hashed
 from tests.support.builders import a_job, of_type, seen, settled

@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_operator._api.status import BestModel, CommittedModel, Divergence, Metric, RecentRound, Recovery
+from fedjob_operator._api.status_models import BestModel, CommittedModel, Divergence, Metric, Recovery
+from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._api.types import Phase
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.lifecycle.reopening import obstacle, reopened

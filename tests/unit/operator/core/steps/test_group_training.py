@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import PrivacyStatus
+from fedjob_operator._api.status_rounds import PrivacyStatus
 from fedjob_operator._build.config import client_config
 from fedjob_operator._build.job_scope import Pins, analysis_of
 from fedjob_operator._core.state.actions import AskClients, OpenRound, StartTask

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import Images, Metric
+from fedjob_operator._api.status_models import Metric
+from fedjob_operator._api.status_pods import Images
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.state.context import LOCAL, Platform
 from fedjob_operator._core.state.observed import PodRole

@@ -1,6 +1,6 @@
 """Decisions about pods with several clients."""
 
-from fedjob_operator._api.status import Clients
+from fedjob_operator._api.status_pods import Clients
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import CountExamples, CreatePod, DeletePod, OpenRound, ReportFailure, StartTask
 from fedjob_operator._core.state.observed import Cause, PodRole

@@ -2,7 +2,8 @@
 
 import re
 
-from fedjob_operator._api.status import ModelSize, SecureSum
+from fedjob_operator._api.status_models import ModelSize
+from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import Phase
 from fedjob_operator._core.state.actions import AskParty, DeletePod, ReportFailure, SendSeeds
 from fedjob_operator._core.state.observed import PodRole

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator._api.stateless import is_stateless
-from fedjob_operator._api.status import Clients
+from fedjob_operator._api.status_pods import Clients
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.actions import OpenRound, StartTask
 from fedjob_operator._core.state.observed import PodRole

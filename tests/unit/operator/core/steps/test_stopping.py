@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import BestModel, Metric
+from fedjob_operator._api.status_models import BestModel, Metric
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import PodPhase, PodRole

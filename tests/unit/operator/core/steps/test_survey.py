@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._api.status import SurveyStatus
+from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._core.state.actions import AskClients, OpenRound
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.tables import table_problems

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_operator._api.status import SurveyStatus
+from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._core.state.actions import AskClients, OpenRound, RecordEvaluation
 from fedjob_operator._core.state.conditions import is_progress_only
 from fedjob_operator._core.state.context import LOCAL, Context
