@@ -15,6 +15,7 @@ from tests.released.recording.optimizers import write_optimizers
 from tests.released.recording.plans import write_plans
 from tests.released.recording.project import write_project
 from tests.released.recording.scripts import write_script
+from tests.released.recording.seals import write_seals
 from tests.released.recording.sites import write_sites
 from tests.released.recording.stored import write_stored
 from tests.released.recording.studies import write_studies
@@ -70,6 +71,7 @@ PARTS = {
     "federation": partial(written_by, write_federation),
     "optimizers": partial(write_optimizers, ADAPTERS),
     "plans": partial(written_by, write_plans),
+    "seals": partial(written_by, write_seals),
     "numpy-script": partial(write_script, "numpy_script.py", ADAPTERS),
     "torch-script": partial(write_script, "torch_script.py", ADAPTERS),
     "project": partial(written_by, write_project),

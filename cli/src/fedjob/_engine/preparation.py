@@ -7,6 +7,7 @@ job's packing is the ``clientsPerPod`` of its groups: how many clients share a p
 from pathlib import Path
 from uuid import uuid4
 
+from fedjob._engine.migration import check_movable, migrate
 from fedjob._engine.packing import is_sealed, packed_like, packing_of
 from fedjob._errors import ManifestError
 from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
@@ -106,6 +107,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         raise ManifestError(problems)
     if status.phase is not Phase.FAILED or not obstacle(status, wanted.spec):
         check_resumable(folder.path, job)
+        check_movable(folder, job)
 
 
 def _changes_packing(wanted: FederatedJob, job: FederatedJob) -> bool:
@@ -123,6 +125,7 @@ def resumed(wanted: FederatedJob, folder: RunFolder, *, retries: bool = True) ->
 
     A run that has ended is reopened if it can go on: a complete one after a change, a failed one if ``retries``.
     """
+    migrate(folder)
     job = folder.load()
     has_failed = job.status.phase is Phase.FAILED
     is_asked = retries if has_failed else asks_for_training(job.spec, wanted.spec)

@@ -1,0 +1,37 @@
+"""A release's masked analysis resumes under a seal, also in a round for which today's code has other sums."""
+
+import json
+import runpy
+import sys
+
+import pytest
+
+from fedjob._engine.migration import check_movable
+from fedjob._errors import ResultError
+from fedjob._local.folder import RunFolder
+from fedjob_operator._api.spec import ClientGroup
+from tests.released.releases import SINCE_0_5, roughly
+
+pytestmark = [
+    pytest.mark.parametrize("release", SINCE_0_5, ids=str),
+    pytest.mark.parametrize("name", ["linear-survey", "linear-census", "poisson-late", "label-late"]),
+    pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning"),
+]
+
+
+def test_a_run_with_its_own_parties_gives_the_released_estimates(release, name, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(release.restore(tmp_path / "seals", "seals"))
+    monkeypatch.setattr(sys, "argv", ["seals.py", name])
+    runpy.run_path("seals.py")
+    results = json.loads(capsys.readouterr().out), release.read("seals/expected.json")[name.split("-")[0]]
+    today, expected = ({each["term"]: each["estimate"] for each in result["coefficients"]} for result in results)
+    assert today == roughly(expected)
+
+
+def test_a_run_with_other_sites_is_held(release, name, tmp_path):
+    folder = RunFolder(release.restore(tmp_path / "seals", "seals") / name)
+    job = folder.load()
+    check_movable(folder, job)
+    spec = job.spec.model_copy(update={"client_groups": (ClientGroup(name="sites", replicas=3, external={}),)})
+    with pytest.raises(ResultError, match=r"was not changed.*finish the run with that release"):
+        check_movable(folder, job.model_copy(update={"spec": spec}))
