@@ -381,7 +381,8 @@ _SPEC: Final = (
         field=".serve.replicas",
     ),
     Validation(
-        rule="!has(self.strategy.maxWeightRatio) || self.strategy.weighting != 'Examples' || "
+        rule="!has(self.strategy.maxWeightRatio) || self.strategy.?weighting.orValue("
+        "self.?privacy.?differential.?unit.orValue('') == 'Client' ? 'Uniform' : 'Examples') != 'Examples' || "
         f"self.clientPods != 'PerRound' && !self.clientGroups.exists(g, {_has_script('g')})",
         message=NO_WEIGHT_RATIO,
         field=".strategy.maxWeightRatio",
@@ -430,7 +431,7 @@ _SPEC: Final = (
     ),
     Validation(
         rule="!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit != 'Client' || "
-        "self.strategy.weighting == 'Uniform'",
+        "self.strategy.?weighting.orValue('Uniform') == 'Uniform'",
         message="must be Uniform with differential privacy for clients",
         field=".strategy.weighting",
     ),

@@ -8,17 +8,13 @@ WARNINGS: Final = {
     "Training": {
         "NoExamples": "A client has no training examples, so its weight is 0.",
         "ZeroUpdate": (
-            "A client with examples did not change the model, and may have converged. With secure aggregation, the "
-            "job notices only a total of zero."
+            "A client with examples did not change the model, but reports metrics, so it may have converged. With "
+            "secure aggregation, the job notices only a total of zero. Without metrics, it fails with `ModelUnchanged`."
         ),
         "Rounded": (
             "Updates are rounded to multiples of 2^-30 and to the model's type. For some tensor, this changes the "
             "update by more than 1 % of its largest entry. The same holds for the channels of an algorithm, which the "
             "client's log then names."
-        ),
-        "Unscaled": (
-            "A built-in model trains on a column whose standard deviation is over 10, so it may not converge. The "
-            "client's log names the column. With `privacy` or `training.vectorize`, only that log has the warning."
         ),
         "UpdatesNotSmaller": (
             "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
@@ -34,7 +30,10 @@ WARNINGS: Final = {
         ),
         "DataChanged": "A client's files changed during the job. A study fails if a site reads them again.",
         "CodeChanged": "A client's code changed during the job.",
-        "CodeDiffers": "A client's code differs from that of the other clients.",
+        "CodeDiffers": (
+            "A client's code differs from that of another group or round. Within one group and round, that fails the "
+            "job with `MixedCode`."
+        ),
         "TextsTruncated": "A pretrained model has truncated some texts at `maxLength`.",
         "NothingLearned": "A pretrained model ends hardly better than guessing.",
         "ScheduleChanged": (

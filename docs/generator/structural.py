@@ -39,7 +39,9 @@ _HANDLED: Final = frozenset(
 )
 _DROPPED: Final = frozenset({"additionalProperties", "required", "title"})
 _OPEN: Final = "x-kubernetes-preserve-unknown-fields"
-DEPENDENT_DEFAULTS: Final = frozenset(f"spec.training.{name}" for name in ("batchSize", "learningRate", "optimizer"))
+DEPENDENT_DEFAULTS: Final = frozenset(
+    {"spec.strategy.weighting", "spec.training.batchSize", "spec.training.learningRate", "spec.training.optimizer"}
+)
 """Their defaults depend on other fields, so the API server must not fill them in."""
 _NULL: Final = {"type": "null"}
 _MAX_TIME_LENGTH: Final = 64

@@ -265,3 +265,13 @@ def test_a_base_of_16_bits_trains_float32_adapters_and_exports_them_unrounded(ba
 def test_an_encoder_of_16_bits_is_no_language_model(base):
     with pytest.raises(SettingsError, match="as an encoder does"):
         trainer_of(LANGUAGE, dataset(["abc"]), base=base("bert"), lora={"baseType": "BFloat16"})
+
+
+@pytest.mark.parametrize(("adapts", "rate"), [(True, 0.003), (None, 0.00005)])
+def test_the_default_rate_is_fitted_to_a_convolutional_base(base, adapts, rate):
+    data = dataset(*tiny_bases.pictures(6))
+    trainer = trainer_of(IMAGE, data, base=base("resnet"), imageSize=16, adaptRate=adapts)
+    config = TrainConfig(round=1, batch_size=6, learning_rate=0.00005, optimizer={"name": "Adam"})
+    update = trainer.train(trainer.init(0), config)
+    steps = [np.abs(delta).max() for name, delta in update.delta.items() if name.startswith("classifier")]
+    assert max(steps) == pytest.approx(rate, rel=0.01), "the first step of Adam has the size of the rate"

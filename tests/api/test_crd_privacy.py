@@ -28,7 +28,12 @@ def test_both_reject_the_same_fields(api_server):
     for kind, other, rest in itertools.product(
         [{}, SUMS, *noise],
         [{}, {"tls": False}, {"tls": True, "columns": [{"name": "age"}]}],
-        [{}, {"clientPods": "PerRound", "strategy": {"weighting": "Uniform"}}],
+        [
+            {},
+            {"strategy": {"weighting": "Examples"}},
+            {"clientPods": "PerRound", "strategy": {"weighting": "Uniform"}},
+            {"clientPods": "PerRound", "strategy": {"maxWeightRatio": 5}},
+        ],
     ):
         spec = {"privacy": kind | other, **rest}
         assert refused_fields(api_server, spec) == contradicting_fields(spec), spec

@@ -265,7 +265,8 @@ spec:
                   learningRate:
                     description: 'Learning rate, more than 0. Default with SGD: 0.1, but 0.01 for linear and poisson. With
                       other optimizers: 0.001, but 0.01 for regressions and softmax. For pretrained models: 0.00005 (language-model:
-                      0.00001, with lora: 0.0005, with SGD: 0.001), and the schedule Cosine.'
+                      0.00001, with lora: 0.0005, with SGD: 0.001), which the model''s parameter adaptRate fits to the base,
+                      and the schedule Cosine.'
                     type: number
                     maximum: 1000000
                     minimum: 0
@@ -373,12 +374,11 @@ spec:
                     default: FedAvg
                   weighting:
                     description: 'Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies
-                      without a mean ignore it. Default Examples.'
+                      without a mean ignore it. Default Examples; Uniform with differential privacy for clients.'
                     type: string
                     enum:
                     - Examples
                     - Uniform
-                    default: Examples
                   maxWeightRatio:
                     description: 'With weighting by examples: maximum weight of an update, as a multiple of the median number
                       of examples that the participants announce before a round. Not with scripts, `clientPods: PerRound`
@@ -600,7 +600,6 @@ spec:
                   fieldPath: .parameters.trimFraction
                 default:
                   name: FedAvg
-                  weighting: Examples
                   parameters: {}
               roundPolicy:
                 description: 'How many clients take part in a round, and how many of them must report (send an update). Immutable
@@ -1708,7 +1707,8 @@ spec:
                 type: object
                 properties:
                   target:
-                    description: 'Stop when the objective''s metric reaches this value. Default: never.'
+                    description: 'Stop when the objective''s metric reaches this value; with `model.exclude`, not before every
+                      client has trained. Default: never.'
                     type: number
                   patienceRounds:
                     description: 'Stop when the metric has not improved for this many rounds. Default: never.'
@@ -1788,8 +1788,9 @@ spec:
               message: must be 0, since a script cannot predict; get the model with `fedjob model pull`
               reason: FieldValueInvalid
               fieldPath: .serve.replicas
-            - rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting != 'Examples' || self.clientPods
-                != 'PerRound' && !self.clientGroups.exists(g, (has(g.trainer) && !g.trainer.contains(':')))
+            - rule: 'oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.?weighting.orValue(self.?privacy.?differential.?unit.orValue('''')
+                == ''Client'' ? ''Uniform'' : ''Examples'') != ''Examples'' || self.clientPods != ''PerRound'' && !self.clientGroups.exists(g,
+                (has(g.trainer) && !g.trainer.contains('':'')))'
               optionalOldSelf: true
               message: needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; use
                 spec.strategy.maxExamples
@@ -1831,7 +1832,7 @@ spec:
               reason: FieldValueInvalid
               fieldPath: .clientPods
             - rule: '!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit != ''Client''
-                || self.strategy.weighting == ''Uniform'''
+                || self.strategy.?weighting.orValue(''Uniform'') == ''Uniform'''
               message: must be Uniform with differential privacy for clients
               reason: FieldValueInvalid
               fieldPath: .strategy.weighting

@@ -45,7 +45,7 @@ class TrainingSettings(Message):
     learning_rate: Annotated[Number, Field(gt=0, le=1_000_000)] = 0.1
     """Learning rate, more than 0. Default with SGD: 0.1, but 0.01 for linear and poisson. With other optimizers: 0.001,
     but 0.01 for regressions and softmax. For pretrained models: 0.00005 (language-model: 0.00001, with lora: 0.0005,
-    with SGD: 0.001), and the schedule Cosine."""
+    with SGD: 0.001), which the model's parameter adaptRate fits to the base, and the schedule Cosine."""
     optimizer: Optimizer = Optimizer()
     """The optimizer. Default SGD; Adam for pretrained models."""
     parameters: FreeForm = Field(default={})

@@ -114,7 +114,7 @@ def test_try_calls_the_trainer_once_in_the_terminal(tmp_path):
     assert fedjob("try", write_job(tmp_path, "mine:Fine"), "--client", "3", cwd=tmp_path).returncode == 2
 
 
-def test_columns_of_very_different_scale_are_a_warning_of_the_job(tmp_path):
+def test_columns_of_very_different_scale_fail_the_job_until_it_reads_a_table(tmp_path):
     lines = [f"{number % 50},{number * 37 % 9000},{number % 2}" for number in range(200)]
     (tmp_path / "shops.csv").write_text("\n".join(["age,spend,left", *lines]))
     file = write_manifest(
@@ -128,9 +128,10 @@ def test_columns_of_very_different_scale_are_a_warning_of_the_job(tmp_path):
         ),
     )
     done = fedjob("run", file, "--dir", tmp_path / "run", cwd=tmp_path)
+    status = json.loads((tmp_path / "run" / "job.json").read_text())["status"]
+    assert (done.returncode, status["reason"], status["rounds"]["committed"]) == (1, "Unscaled", 0)
+    assert "set data.name to table" in status["message"]
+    assert "column 'spend'" in status["message"]
+    as_table = ["--set", "spec.data.name=table", "--set", "spec.data.parameters.label=left"]
+    done = fedjob("run", file, "--dir", tmp_path / "table", *as_table, cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
-    [of_job] = json.loads((tmp_path / "run" / "job.json").read_text())["status"]["warnings"]
-    assert of_job["reason"] == "Unscaled"
-    [warning] = [line for line in done.stdout.splitlines() if line.startswith("warning: client-")]
-    assert "large or different scales: the standard deviation of spend is over 10" in warning
-    assert "set data.name to table" in warning

@@ -45,6 +45,11 @@ class Careless(Steps):
     def train(self, params, config):
         self.step *= config.round == 1
         return super().train(params, config)
+
+class Stalling(Steps):
+    def train(self, params, config):
+        step = 0 if config.round > 1 and self.step > 0 else self.step
+        return Update(delta=dict.fromkeys(params, np.full(1, float(step))), num_examples=10)
 """
 
 
@@ -94,6 +99,14 @@ def test_ignored_settings_fail_the_job_after_round_1(run, tmp_path, privacy):
     assert done.returncode == 1
     assert "did not read data.partition, training.epochs in round 1" in done.stdout + done.stderr
     assert Folder(tmp_path / "run").status().rounds.committed == 1
+
+
+@pytest.mark.parametrize("privacy", [{}, {"privacy": {"secureAggregation": {}}}], ids=["plain", "masked"])
+def test_one_trainer_that_stalls_fails_the_job(run, tmp_path, privacy):
+    run({"step": [-0.25, 0.25, -0.25]}, trainer="Stalling", rounds=3, **privacy)
+    status = Folder(tmp_path / "run").status()
+    assert (status.reason, status.rounds.committed) == ("ModelUnchanged", 1 if privacy else 2)
+    assert "did not change the model in round 2" in status.message
 
 
 @pytest.mark.parametrize(

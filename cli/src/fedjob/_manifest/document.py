@@ -16,6 +16,7 @@ from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import group_names
+from fedjob_operator._api.types import as_object
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_protocol._privacy.settings import Privacy
@@ -60,10 +61,9 @@ def prediction_document(request: TablesRequest, model: str, strategy: dict[str, 
     }
     if strategy.get("name") != NEWTON:
         head["training"] = {"epochs": 2}
-    # Only differential privacy for whole clients sets a weighting here, and it forbids them to send metrics.
-    protects_whole_clients = "weighting" in strategy
-    modes = [] if protects_whole_clients else ["Clients"]
-    return table_document(request, head, tail={"evaluation": {"modes": modes}})
+    spec = table_document(request, head, tail={})["spec"]  # the privacy may come from --set
+    protects_clients = as_object(as_object(spec.get("privacy")).get("differential")).get("unit") == "Client"
+    return table_document(request, head, tail={"evaluation": {"modes": [] if protects_clients else ["Clients"]}})
 
 
 def data_and_groups(

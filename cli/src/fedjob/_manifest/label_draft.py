@@ -142,8 +142,6 @@ def _strategy(request: TablesRequest, model: str) -> dict[str, Any]:
     spec = prediction_document(request, model, {"name": "FedAvg"})["spec"]
     privacy = as_object(spec.get("privacy"))
     differential = as_object(privacy.get("differential"))
-    if differential.get("unit") == "Client":
-        return {"name": "FedAvg", "weighting": "Uniform"}
     if traits.is_regression and not differential:
         return {"name": NEWTON}
     return {"name": "FedAvg"}

@@ -57,8 +57,6 @@ COMPILED_CNN_WORK: Final = 2_000_000_000
 """From this many multiplications in convolutions, compiling the kernels saves more time than it takes."""
 EVALUATION_SHARE: Final = 3
 """Ratio of the time to train on an example to the time to evaluate it."""
-LARGE_SCALE: Final = 10.0
-"""A feature with a larger standard deviation causes a warning. Small ones, as of rarely set pixels, do no harm."""
 WEIGHTS_NEED_CPU: Final = "data.parameters.classWeights work on the CPU only"
 
 _log = logging.getLogger(__name__)
@@ -94,8 +92,6 @@ class BuiltinTrainer:
     __preparation: Preparation | None = None
     __min_cell = 1
     """A table's metrics, and the bins of its scores, have to cover at least this many patients."""
-    is_unscaled = False
-    """Whether features have large values, judging by the first client of this process."""
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
 
@@ -132,7 +128,6 @@ class BuiltinTrainer:
         if context.role is Role.TRAINER:
             trainer.__min_cell = context.disclosure.min_cell if context.disclosure else 1
             trainer.__check_size(context.max_model_bytes)
-            trainer.is_unscaled = context.once("scales", lambda: _warn_of_scales(trainer.dataset.train))
         if device is not Device.CPU:
             trainer.__choose_once(context)  # reports errors at the start
         return trainer
@@ -432,25 +427,6 @@ def _step_size(config: TrainConfig, examples: int) -> float:
     for _ in range(steps_of(config, examples)):
         size.step(config.learning_rate, settings.momentum)
     return size.distance
-
-
-def _warn_of_scales(split: Split) -> bool:
-    """Return whether features have large values, and warn of it: the usual learning rates are too high then."""
-    if split.image is not None or split.x.ndim != 2 or len(split) == 0:
-        return False
-    deviations = split.x[:EVALUATION_ROWS].std(axis=0, dtype=np.float64)
-    if deviations.max(initial=0) > LARGE_SCALE:
-        most = int(np.argmax(deviations))
-        # It has no figure of this client, so that a run prints it once for all.
-        _log.warning(
-            "training may not converge, as the columns have large or different scales: the standard deviation of %s is "
-            "over %g; for a table, set data.name to table, which standardises them; otherwise divide all by "
-            "data.parameters.scale, or each by its standard deviation, the same at all clients",
-            split.names[most] if split.names else most,
-            LARGE_SCALE,
-        )
-        return True
-    return False
 
 
 def _shape(shapes: Mapping[str, tuple[int, ...]], name: str) -> str:

@@ -80,6 +80,18 @@ class ScriptFaultError(_MisuseError):
     reason = Reason.SCRIPT_FAULT
 
 
+class UnscaledError(_MisuseError):
+    """A built-in model's features are too large for its learning rate."""
+
+    reason = Reason.UNSCALED
+
+
+class IdleError(_MisuseError):
+    """A trainer shows no sign of a training, which masks would hide from the job."""
+
+    reason = Reason.MODEL_UNCHANGED
+
+
 class ArchitectureError(ClientError):
     """The initial checkpoint has other tensors than the trainer's model."""
 

@@ -11,10 +11,13 @@ from typing import Final
 from fedjob_operator._api.resolve import has_on_demand_pods, scripts_of, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document, as_object, dump
+from fedjob_operator._api.workload import built_in_model_name
 from fedjob_protocol.training import Optimizer
 
 _FORMER_DEFAULTS: Final[Document] = {
     "model.initFrom.federatedJob.checkpoint": "Final",
+    "model.parameters.adaptRate": None,
+    "model.parameters.frozenEmbeddings": None,
     "strategy.maxWeightRatio": 10.0,
     "training.optimizer": dump(Optimizer(name="SGD")),
     "training.batchSize": 32,
@@ -30,6 +33,16 @@ def migrate(stored: FederatedJobSpec) -> FederatedJobSpec:
     return stored.model_copy(update={"strategy": stored.strategy.model_copy(update={"max_weight_ratio": None})})
 
 
+def as_new(spec: FederatedJobSpec) -> FederatedJobSpec:
+    """Return a spec with the defaults of fields that a stored spec may lack too, so that parsing cannot add them."""
+    parameters = spec.model.parameters
+    is_stated = not parameters.keys().isdisjoint({"frozenEmbeddings", "frozen_embeddings"})
+    if built_in_model_name(spec) != "text-classifier" or is_stated or parameters.get("lora") is not None:
+        return spec
+    model = spec.model.model_copy(update={"parameters": {**parameters, "frozenEmbeddings": True}})
+    return spec.model_copy(update={"model": model})
+
+
 def as_begun(spec: FederatedJobSpec, stored: FederatedJobSpec) -> FederatedJobSpec:
     """Return a spec with the former defaults, wherever it has today's and the stored spec has those."""
     document = dump(spec if stored.strategy.max_weight_ratio else migrate(spec))
@@ -39,7 +52,10 @@ def as_begun(spec: FederatedJobSpec, stored: FederatedJobSpec) -> FederatedJobSp
         *sections, name = path.split(".")
         before, now = (reduce(_section, sections, whole) for whole in (begun, edited))
         if before and before.get(name) == former != now.get(name) and now.get(name) == _default(edited, path):
-            reduce(_section, sections, document)[name] = former
+            section = reduce(_section, sections, document)
+            section[name] = former
+            if former is None:
+                del section[name]
     return FederatedJobSpec.model_validate(document)
 
 
@@ -49,7 +65,7 @@ def _default(spec: Document, path: str) -> object:
     without = deepcopy(spec)
     reduce(_section, sections, without).pop(name, None)
     without["training"].pop("learningRate", None)  # only a default rate has a default schedule
-    return reduce(_section, sections, dump(FederatedJobSpec.model_validate(without))).get(name)
+    return reduce(_section, sections, dump(as_new(FederatedJobSpec.model_validate(without)))).get(name)
 
 
 def _section(document: Document, name: str) -> Document:

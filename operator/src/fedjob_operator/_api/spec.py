@@ -41,7 +41,7 @@ from fedjob_operator._api.types import (
     TrainerName,
     WhenDeleted,
 )
-from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.training_defaults import training_defaults
@@ -132,7 +132,7 @@ class Strategy(Message):
     )
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
-    ignore it. Default Examples."""
+    ignore it. Default Examples; Uniform with differential privacy for clients."""
     max_weight_ratio: Number | None = Field(default=None, ge=1, le=1_000_000)
     """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
     participants announce before a round. Not with scripts, `clientPods: PerRound` or Scaffold. Default: no limit."""
@@ -158,7 +158,8 @@ class Stop(Message):
     """Conditions to stop before the last round. May be changed."""
 
     target: Number | None = None
-    """Stop when the objective's metric reaches this value. Default: never."""
+    """Stop when the objective's metric reaches this value; with `model.exclude`, not before every client has trained.
+    Default: never."""
     patience_rounds: NumRounds | None = None
     """Stop when the metric has not improved for this many rounds. Default: never."""
     min_delta: Number = Field(default=0.0, ge=0)
@@ -526,13 +527,22 @@ class FederatedJobSpec(Message):
 
     @override
     def model_post_init(self, _context: Any, /) -> None:
-        """Write out the defaults of `training` that the CRD cannot state, so that a stored spec keeps them."""
+        """Write out the defaults that the CRD cannot state, so that a stored spec keeps them."""
         given = self.training.model_fields_set
         model = self._built_in_model()
         optimizer = self.training.optimizer if "optimizer" in given else None
         defaults = training_defaults(model, self.model.parameters, optimizer)
         if model_traits(model).data_set and "learning_rate" not in given:
             defaults["learning_rate_schedule"] = LearningRateSchedule(name="Cosine")
+            if defaults["optimizer"].name != "SGD":  # only the clients can read the base
+                parameters = {"adaptRate": True, **self.model.parameters}
+                vars(self)["model"] = self.model.model_copy(update={"parameters": parameters})
+        if (
+            self.privacy
+            and self.privacy.of_unit(PrivacyUnit.CLIENT)
+            and "weighting" not in self.strategy.model_fields_set
+        ):
+            vars(self)["strategy"] = self.strategy.model_copy(update={"weighting": Weighting.UNIFORM})
         absent = {name: value for name, value in defaults.items() if name not in given}
         vars(self)["training"] = self.training.model_copy(update=absent)  # the model is frozen
 

@@ -7,7 +7,7 @@ from pydantic import Field
 from typing_extensions import override
 
 from fedjob_operator._api.accepted_spec import spec_if_reopened, spec_in_effect
-from fedjob_operator._api.migration import as_begun, migrate
+from fedjob_operator._api.migration import as_begun, as_new, migrate
 from fedjob_operator._api.spec import FederatedJobSpec, _ListedSites
 from fedjob_operator._api.status import (
     FederatedJobStatus,
@@ -141,6 +141,8 @@ class FederatedJob(Message):
         """
         job = cls.model_validate(document, by_alias=True, by_name=False)
         is_of_format_1 = bool(job.status.layout or job.status.volume) and job.status.accepted_by is None
+        if not is_of_format_1:
+            job = job.model_copy(update={"spec": as_new(job.spec)})
         record = job.status.accepted_spec
         if record is None:
             return job.model_copy(update={"spec": migrate(job.spec)}) if is_of_format_1 else job

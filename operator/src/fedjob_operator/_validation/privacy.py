@@ -62,7 +62,7 @@ def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
     if is_secure(spec) and has_on_demand_pods(spec):
         yield Problem("spec.clientPods", "PerRound, but parties must stay until their sum is unmasked; use PerJob")
     if privacy.of_unit(PrivacyUnit.CLIENT) and spec.strategy.weighting is not Weighting.UNIFORM:
-        message = f"{spec.strategy.weighting}, but differential privacy for clients needs equal weights; use Uniform"
+        message = f"{spec.strategy.weighting}, but differential privacy for clients needs equal weights; remove it"
         yield Problem("spec.strategy.weighting", message)
 
 

@@ -617,6 +617,23 @@ class Reason(StrEnum):
         "ModelUnchanged",
         "All updates of a job were zero, or a trainer has sent neither a change nor metrics in a round.",
         "Correct the trainer as the message says. For a script, `fedjob check` finds this beforehand.",
+        Trait.ENDS_JOB,
+    )
+    UNSCALED = (
+        "Unscaled",
+        "A built-in model would train on values that are too large for its learning rate.",
+        "Use the dataset `table`, which standardises columns, or set `data.parameters.scale`. Start a new job.",
+        Trait.PERMANENT | Trait.ENDS_JOB | Trait.REPORTED,
+    )
+    CHANNEL_LOST = (
+        "ChannelLost",
+        "At every client of a round, a channel of your algorithm had values that are too small for the sums.",
+        "Multiply them by a constant in `contribute`, divide by it in `update`, and start a new job.",
+    )
+    MIXED_CODE = (
+        "MixedCode",
+        "Clients of one group have answered the same round with different versions of the trainer or algorithm.",
+        "Install one version at all of them, and start a new job. Clients that need other code get their own group.",
     )
     SETTING_IGNORED = (
         "SettingIgnored",

@@ -12,6 +12,10 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import Message
 
+IDLE_REMEDY: Final = (
+    "let its loop run in every round, with an optimizer that has the shared parameters; if it has converged, report "
+    "its loss"
+)
 UNCHANGED_REMEDY: Final = (
     "let the loop change the very model that script.rounds got, with an optimizer that has its parameters and a "
     "learning rate above 0; to evaluate a given model without training, set spec.model.initFrom"

@@ -165,6 +165,9 @@ class PretrainedParameters(Message):
     """The digest of the base's weights, configuration and processor. Each client verifies it."""
     lora: LoraParameters | None = None
     """Train adapters and the head, and freeze the base; ``{}`` gives the defaults. Otherwise, all weights train."""
+    adapt_rate: StrictBool | None = None
+    """Multiply the learning rate by a factor that suits the base's architecture and width. The default is true if the
+    job has no ``learningRate``, except with SGD."""
 
 
 class ImageModelParameters(PretrainedParameters):
@@ -200,7 +203,7 @@ class TextClassifierParameters(TextModelParameters):
 
     frozen_embeddings: StrictBool | None = None
     """Neither train nor send the token embeddings, whose update shows which tokens occur in a site's texts. The default
-    is false, but ``fedjob init`` sets it unless you use ``--lora``."""
+    is true."""
 
 
 Column: TypeAlias = Annotated[
@@ -380,6 +383,8 @@ class NpzParameters(Message):
     """Number of classes. The default is the largest label plus 1, so set it if clients have separate files."""
     user: str | None = Field(default=None, min_length=1, max_length=200)
     """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
+    scale: float = Field(default=1.0, gt=0, le=1e9)
+    """Divisor of the features, such as 255 for pixels."""
 
 
 Samples: TypeAlias = Annotated[int, Field(ge=1, le=100_000_000)]

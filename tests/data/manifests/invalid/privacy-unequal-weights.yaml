@@ -8,4 +8,5 @@ spec:
   data: {name: digits}
   clientGroups:
   - {name: clients, replicas: 5}
+  strategy: {weighting: Examples}
   privacy: {differential: {unit: Client, noiseMultiplier: 1, maxEpsilon: 8}}

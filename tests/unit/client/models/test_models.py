@@ -239,15 +239,6 @@ def test_data_that_do_not_fit_the_model_are_refused(model, dataset, expected_mes
         BuiltinTrainer(model, dataset).init(0)
 
 
-@pytest.mark.parametrize(("scales", "warns"), [((1, 5000), True), ((0.001, 1), False), ((500, 5000), True)])
-def test_dominant_features_cause_a_warning(tmp_path, caplog, scales, warns):
-    generator = np.random.default_rng(1)
-    x, y = generator.normal(size=(50, 2)) * scales, generator.integers(0, 2, 50)
-    np.savez(tmp_path / "own.npz", x_train=x, y_train=y, x_test=x, y_test=y)
-    BuiltinTrainer.from_context(a_context(model="logistic", data="npz", path=str(tmp_path / "own.npz")))
-    assert ("large or different scales" in caplog.text) is warns
-
-
 def test_a_model_of_other_shapes_is_refused():
     trainer = BuiltinTrainer(*CASES["softmax"])
     other = {"w": np.zeros((9, 3), np.float32), "b": np.zeros(3, np.float32)}

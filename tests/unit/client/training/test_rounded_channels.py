@@ -46,8 +46,22 @@ def notices(channel, value, number=1, step=0.1):
 )
 def test_small_values_are_noticed_and_their_channel_is_logged(channel, value, number, caplog):
     _site._warn_of_rounding.cache_clear()
-    assert notices(channel, value, number) == (Notice.ROUNDED,)
+    assert Notice.ROUNDED in notices(channel, value, number)
     assert "the channel 'other'" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("channel", "value", "number", "is_lost"),
+    [
+        (Mean(()), 3.2e-9, 1, True),
+        (Mean(()), 2e-8, 1, False),
+        (Mean(()), 3.2e-9, 30, False),
+        (Mean(), tensors(3.2e-9, 1e-9), 30, True),
+        (Sum(), 1e-45, 1, True),
+    ],
+)
+def test_a_channel_is_lost_if_rounding_changes_it_by_a_tenth(channel, value, number, is_lost):
+    assert notices(channel, value, number) == ((Notice.ROUNDED, Notice.CHANNEL_LOST) if is_lost else (Notice.ROUNDED,))
 
 
 def test_one_small_tensor_is_noticed_in_the_first_round():

@@ -41,6 +41,9 @@ class PretrainedParameters(Message):
     """The digest of the base's weights, configuration and processor. Each client verifies it."""
     lora: LoraParameters | None = None
     """Train adapters and the head, and freeze the base; ``{}`` gives the defaults. Otherwise, all weights train."""
+    adapt_rate: StrictBool | None = None
+    """Multiply the learning rate by a factor that suits the base's architecture and width. The default is true if the
+    job has no ``learningRate``, except with SGD."""
 
 
 class ImageModelParameters(PretrainedParameters):
@@ -62,7 +65,7 @@ class TextClassifierParameters(TextModelParameters):
 
     frozen_embeddings: StrictBool | None = None
     """Neither train nor send the token embeddings, whose update shows which tokens occur in a site's texts. The default
-    is false, but ``fedjob init`` sets it unless you use ``--lora``."""
+    is true."""
 
 
 class Pretrained:

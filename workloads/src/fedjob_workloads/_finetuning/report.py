@@ -100,6 +100,8 @@ def _base_sentences(tuning: FineTuning, parameters: PretrainedParameters, *, has
         yield "All of its weights were trained, except for the embeddings of the tokens."
     else:
         yield "All of its weights were trained."
+    if parameters.adapt_rate:
+        yield "The learning rate was multiplied by a factor for the base's architecture."
 
 
 def _definitions(results: JobResults, metrics: Mapping[str, float]) -> Iterator[str]:

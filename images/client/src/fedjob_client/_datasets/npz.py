@@ -1,7 +1,7 @@
 """The data set ``npz``: arrays in one file that ``numpy.savez`` or ``numpy.savez_compressed`` wrote.
 
 Arrays: ``x_train`` and ``y_train`` (training examples, examples first), ``x_test`` and ``y_test`` (held-out ones).
-Integers in ``y`` are class labels from 0, anything else are values to predict. Features are not scaled.
+Integers in ``y`` are class labels from 0, anything else are values to predict. Features are divided by ``scale``.
 
 Parameters: ``classes`` (default: the largest label + 1; set it if clients have files of their own), and ``user``
 (NAME, if the arrays ``NAME_train`` and ``NAME_test`` have the id of each example's user).
@@ -32,14 +32,16 @@ class NpzParameters(Message):
     """Number of classes. The default is the largest label plus 1, so set it if clients have separate files."""
     user: str | None = Field(default=None, min_length=1, max_length=200)
     """For the partition ByUser: NAME, if the arrays NAME_train and NAME_test have the ids of the users."""
+    scale: float = Field(default=1.0, gt=0, le=1e9)
+    """Divisor of the features, such as 255 for pixels."""
 
 
 @built_in("npz", NpzParameters, needs_path=True)
 def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
     """Read the NumPy arrays ``x_train`` and ``y_train`` for training, and ``x_test`` and ``y_test`` for evaluation.
 
-    The first axis counts the examples, and values are not scaled. Integers in ``y`` are classes from 0, and floats are
-    values to predict.
+    The first axis counts the examples, and nothing is standardised. Integers in ``y`` are classes from 0, and floats
+    are values to predict.
     """
     path = path_of(config)
     if not path.is_file():
@@ -68,7 +70,9 @@ def npz(config: DataConfig, settings: NpzParameters, *_: int) -> Source:
             held_out = labels("test") if "y_test.npy" in archive.namelist() else y
         return 1 + int(max(y.max(initial=1), held_out.max(initial=1)))
 
-    return Source(train=lambda: read("train"), test=lambda: read("test"), count_classes=count_classes)
+    return Source(
+        train=lambda: read("train"), test=lambda: read("test"), count_classes=count_classes, scale=settings.scale
+    )
 
 
 def read_array(path: Path, name: str, *, allows_text: bool = False) -> Array:

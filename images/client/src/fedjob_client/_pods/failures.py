@@ -24,9 +24,11 @@ _OF_TRAINERS: Final = frozenset(
         Reason.GPU_OUT_OF_MEMORY,
         Reason.GPU_UNAVAILABLE,
         Reason.INVALID_SPEC,
+        Reason.MODEL_UNCHANGED,
         Reason.NON_FINITE_UPDATE,
         Reason.SCRIPT_FAULT,
         Reason.STATE_NOT_STORABLE,
+        Reason.UNSCALED,
     }
 )
 """The reasons that a pod may give, besides those of refusals, data and trainers in general."""

@@ -27,7 +27,7 @@ from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.gpu_check import check_gpu_use
-from fedjob_client._tasks.training_checks import check_training, check_training_of_table
+from fedjob_client._tasks.training_checks import check_scales, check_training, check_training_of_table
 from fedjob_client._training.encoding import EncodedUpdate, without_weights
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrow_tensors
@@ -39,13 +39,15 @@ from fedjob_client._training.training import (
     train,
     trainer_backend,
 )
-from fedjob_client.errors import NonFiniteError
+from fedjob_client.errors import IdleError, NonFiniteError
 from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import InitTask, TrainTask
+from fedjob_protocol._messages.trial import IDLE_REMEDY
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
+from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.references import is_script
-from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.aggregator_api import Notice, TrainingReport
 
 _HIDDEN_STEPS: Final = {
     "fedjob_client.sklearn": "scikit-learn's estimators",
@@ -118,6 +120,7 @@ def _train(
     settings = _checked_settings(job)
     if settings is None:
         config = job.config
+        check_scales(config, trainer, task.config)
         is_class = config.trainer is not None and not is_script(config.trainer)
         with watching_globals(
             job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()
@@ -125,6 +128,10 @@ def _train(
             update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
         if privacy_source() is None and not nondeterminism.causes():  # otherwise each repetition differs
             job.watched = replace(seen, digest=update.digest)
+        # The operator finds this in a plain job. Under masks, a zero must not enter a sum of which it is then told.
+        is_idle = round_number > 1 and Notice.IDLE in (update.report.notices or ())
+        if is_idle and config.privacy and not config.model.exclude and config.site_algorithm.name in STRATEGIES:
+            raise IdleError(f"its trainer did not change the model in round {round_number}; {IDLE_REMEDY}")
         return update
     if settings.unit is PrivacyUnit.RECORD:
         return _train_with_noise(job, settings, trainer, base, round_number, task, progress)

@@ -6,6 +6,7 @@ created.
 """
 
 import logging
+from typing import Final
 
 import numpy as np
 
@@ -16,14 +17,20 @@ from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.lanes import group_of, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
-from fedjob_client._training.wrappers import table_of
+from fedjob_client._training.wrappers import inner_trainer, table_of
 from fedjob_client._vectorize.choice import check_class
-from fedjob_client.errors import GpuFailedError, SettingsError
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.errors import GpuFailedError, SettingsError, UnscaledError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
 from fedjob_protocol._messages.client_api import InitTask
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
+
+LARGE_SCALE: Final = 10.0
+"""Features with a root mean square up to this are never refused."""
+SCALE_ROWS: Final = 256
+"""About this many examples give the scale. Fewer than an eighth of them weigh less, as they may be outliers."""
 
 _log = logging.getLogger(__name__)
 
@@ -43,7 +50,29 @@ def check_training(job: Loaded) -> None:
     if trainer_type is not None:
         check_class(trainer_type)
     if job.table is None:
+        check_scales(config, job.trainer, config.training)
         try_group(job, config.training)
+
+
+def check_scales(config: ClientConfig, trainer: Trainer, training: TrainingConfig) -> None:
+    """Raise `UnscaledError` if the steps of a built-in model would overshoot, since a feature has large values."""
+    inner = inner_trainer(trainer)
+    has_noise = config.privacy and config.privacy.differential  # then no refusal may depend on the examples
+    if type(inner) is not BuiltinTrainer or table_of(trainer) or has_noise or not config.traits.trains:
+        return
+    split = inner.dataset.train
+    sample = np.asarray(split.x[:: len(split) // SCALE_ROWS + 1], np.float64)
+    squares = np.square(sample).sum(axis=0) / max(len(sample), SCALE_ROWS // 8)
+    scale = float(np.sqrt(squares.max(initial=0)))
+    # A step of Adam changes the outputs by about rate * scale. One of SGD also grows with the gradient.
+    step = training.learning_rate * scale * (scale / LARGE_SCALE if training.optimizer.name == "SGD" else 1)
+    if scale > LARGE_SCALE and step > 1:
+        column = split.names[int(squares.argmax())] if split.names else int(squares.argmax())
+        raise UnscaledError(
+            f"a feature is too large for the learning rate {training.learning_rate:g}; for a table, set data.name to "
+            "table, which standardises its columns; otherwise set data.parameters.scale, such as 255 for pixels",
+            f"column {column!r} has values of about {scale:.2g}",
+        )
 
 
 def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:

@@ -18,6 +18,8 @@ from fedjob_protocol.algorithms import Mean, Sum
 
 TOLERANCE: Final = 0.01
 """Share of a tensor's largest step that rounding may change."""
+LOST: Final = 0.1
+"""A channel is useless if rounding changes it by this share of its largest value."""
 SAMPLE: Final = 256
 """About this many elements of a tensor are tested first. That rules out most tensors without reading them whole."""
 NOISE: Final = 100
@@ -81,11 +83,20 @@ def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Para
     return names
 
 
-def _is_too_fine(arrays: list[Array], grid: float) -> bool:
-    """Return whether a grid changes some values by more than `TOLERANCE` of the largest."""
-    if any(TOLERANCE * _largest(_sample(array)) >= grid for array in arrays):
+def is_lost(layout: Layout, name: str, tensors: Params, round_number: int) -> bool:
+    """Return whether one of the `rounded_channels` is useless. After round 1, a statistic may well tend to zero."""
+    channel = layout.channels[name]
+    has_model_shape = isinstance(channel, Mean) and channel.shape is None
+    arrays = [tensors[tensor] for tensor in layout.tensor_names(name)]
+    grid = SUM_GRID if isinstance(channel, Sum) else GRID
+    return (round_number == 1 or has_model_shape) and _is_too_fine(arrays, grid, LOST)
+
+
+def _is_too_fine(arrays: list[Array], grid: float, tolerance: float = TOLERANCE) -> bool:
+    """Return whether a grid changes some values by more than a share of the largest."""
+    if any(tolerance * _largest(_sample(array)) >= grid for array in arrays):
         return False
-    tolerated_error = TOLERANCE * max(map(_largest, arrays), default=0.0)
+    tolerated_error = tolerance * max(map(_largest, arrays), default=0.0)
     if not 0 < tolerated_error < grid:
         return False
     in_grid_units = (block.astype(np.float64) / grid for array in arrays for block in _blocks(array))

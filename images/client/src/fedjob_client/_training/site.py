@@ -22,7 +22,7 @@ from fedjob_client._tables.rows import PreparedRows, smallest_group
 from fedjob_client._training.encoding import EncodedUpdate, encode_update
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.personal import Folder
-from fedjob_client._training.rounding import rounded_channels
+from fedjob_client._training.rounding import is_lost, rounded_channels
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError, _MisuseError
@@ -144,10 +144,12 @@ class ClientSite:
         channels = rounded_channels(step.layout, tensors, update, self._base.params, step.state.round)
         for channel in channels:
             _warn_of_rounding(channel)
-        notices = report.notices or ()
-        if not channels or Notice.ROUNDED in notices:
+        if not channels:
             return report
-        return report.model_copy(update={"notices": (*notices, Notice.ROUNDED)})
+        notices = [*(report.notices or ()), Notice.ROUNDED]
+        if any(is_lost(step.layout, channel, tensors, step.state.round) for channel in channels):
+            notices.append(Notice.CHANNEL_LOST)
+        return report.model_copy(update={"notices": tuple(dict.fromkeys(notices))})
 
     def _step(self, algorithm: Algorithm, number: int) -> RoundStep:
         """Restore the algorithm's state, and note the last round in which this client's answer counted."""

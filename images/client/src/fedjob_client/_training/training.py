@@ -291,8 +291,6 @@ def _train_once(
         is_rounded=bool(rounded),
         is_zero=bool(update.num_examples) and _is_zero(delta, base.params),
     )
-    if isinstance(inner := inner_trainer(trainer), BuiltinTrainer) and inner.is_unscaled:
-        notices = (*(notices or ()), Notice.UNSCALED)
     report = TrainingReport(
         notices=notices,
         unread=tuple(unread) if unread and update.num_examples else None,

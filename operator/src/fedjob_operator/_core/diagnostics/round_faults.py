@@ -7,9 +7,11 @@ from fedjob_operator._api.resolve import learning_rate, takes_mean
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED, has_server_app
-from fedjob_operator._core.state.clients import client_titles
+from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.trial import IDLE_REMEDY
+from fedjob_protocol._records.provenance import Discrepancy, scope_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.training_defaults import training_defaults
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
@@ -37,6 +39,8 @@ def round_fault(job: FederatedJob, record: RoundRecord) -> tuple[Reason, str] | 
         Reason.SETTING_IGNORED: _ignored_settings,
         Reason.MODEL_UNCHANGED: _idle_trainers,
         Reason.NEGATIVE_VARIANCE: _negative_variance,
+        Reason.CHANNEL_LOST: _lost_channel,
+        Reason.MIXED_CODE: _mixed_code,
     }
     return next(((reason, message) for reason, check in checks.items() if (message := check(job, record))), None)
 
@@ -76,10 +80,35 @@ def _idle_trainers(job: FederatedJob, record: RoundRecord) -> str | None:
     idle = [update.client for update in record.contributors if Notice.IDLE in (update.notices or ())]
     if not idle:
         return None
+    return f"the trainer of {client_titles(job, idle)} did not change the model in round {record.round}; {IDLE_REMEDY}"
+
+
+def _lost_channel(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Find a total that is mostly rounding. Small values at only some clients do no harm beside larger ones."""
+    are_lost = [Notice.CHANNEL_LOST in (update.notices or ()) for update in record.contributors if update.examples]
+    if not are_lost or not all(are_lost) or job.spec.strategy.name in STRATEGIES:
+        return None
     return (
-        f"the trainer of {client_titles(job, idle)} did not change the model in round {record.round}; let its loop run "
-        "in every round, with an optimizer that has the shared parameters; if it has converged, report its loss"
+        f"in round {record.round}, rounding has distorted a channel of {job.spec.strategy.name} at every client, whose "
+        "log names it; its values are too small: multiply them by a constant in contribute, and divide by it in update"
     )
+
+
+def _mixed_code(job: FederatedJob, record: RoundRecord) -> str | None:
+    """Find a group that has begun with several versions of its code, and still has them in one round."""
+    suspects = (record.discrepancies or {}).get(Discrepancy.CODE_DIFFERS, ())
+    for entry, group in groups_of(job) if suspects else ():
+        indices = range(entry.first, entry.first + entry.count)
+        codes = {update.client: update.code for update in record.contributors if update.client in indices}
+        versions = {version for code in codes.values() for version in code.values()}
+        odd = [client for client in suspects if client in codes]
+        if odd and len(versions) > len(set(map(scope_of, versions))):
+            return (
+                f"the code of the trainer or algorithm at {client_titles(job, odd)} differs from that of other clients "
+                f"of the group {group.name}; their logs list its modules: install one version everywhere and start a "
+                "new job; keep a site's own settings outside the code, or give it a group of its own"
+            )
+    return None
 
 
 def _negative_variance(job: FederatedJob, record: RoundRecord) -> str | None:

@@ -34,8 +34,6 @@ MESSAGES: Final[Mapping[Notice, str]] = {
     Notice.ROUNDED: "rounding loses a part of the update of {}, whose log names the tensors or channels; steps "
     "and means are rounded to multiples of 9.3e-10 and to the model's type: raise the learning rate, or scale these "
     "values to about 1",
-    Notice.UNSCALED: "the model may be poor, as some columns have large values; for a table, set data.name to table, "
-    "which standardises them; otherwise scale them to about 1, alike at all clients",
 }
 
 

@@ -81,7 +81,7 @@ def with_participation(context: Context, status: FederatedJobStatus, record: Rou
     selected -= queued
     missed -= queued
     expects_misses = over_select(spec) > 0 or min_reports(spec) < clients_per_round(spec)
-    if not (missed or expects_misses or status.participation):
+    if not (missed or expects_misses or spec.model.exclude or status.participation):
         return status
     clients = client_indices(status.layout)
     tally = Tally.decoded(status.participation, len(clients))
@@ -91,6 +91,13 @@ def with_participation(context: Context, status: FederatedJobStatus, record: Rou
     rare = _rarely_counted(tally, is_race=over_select(spec) > 0)
     warnings = _with_warning(status.warnings or (), record.round, _message(context, tally, rare) if rare else None)
     return status.model_copy(update={"participation": tally.encoded(), "warnings": warnings or None})
+
+
+def trained_clients(status: FederatedJobStatus) -> int:
+    """Return the number of clients that have counted in some round of a job with personal layers."""
+    clients = client_indices(status.layout)
+    tally = Tally.decoded(status.participation, len(clients))
+    return sum(tally.counted(client) > 0 for client in clients)
 
 
 def _rarely_counted(tally: Tally, *, is_race: bool) -> list[int]:

@@ -6,13 +6,14 @@ round. A job is complete after its last round, when ``spec.stop`` ends it early,
 
 from collections.abc import Mapping
 
-from fedjob_operator._api.resolve import traits
+from fedjob_operator._api.resolve import num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import BestModel
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._core.state.observed import Direction
 from fedjob_operator._core.steps.budget import exhaustion
+from fedjob_operator._core.steps.participation import trained_clients
 from fedjob_protocol._codes.metric_names import foremost
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import non_finite_metrics
@@ -90,7 +91,8 @@ def _stops_early(spec: FederatedJobSpec, status: FederatedJobStatus) -> tuple[Re
     reached = status.best.value if status.best else None
     if stop.target is not None and reached is not None:
         ahead = reached - stop.target if objective.mode is ObjectiveMode.MAX else stop.target - reached
-        if ahead >= 0:
+        # A client with personal layers evaluates only once it has trained, and a few may reach the target by chance.
+        if ahead >= 0 and not (spec.model.exclude and trained_clients(status) < num_clients(spec)):
             return Reason.TARGET_REACHED, f"{objective.metric} {reached:.6g} reached the target {stop.target:g}"
     last = status.last_improvement
     if last is None or stop.patience_rounds is None:

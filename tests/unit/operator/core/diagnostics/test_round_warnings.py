@@ -53,14 +53,32 @@ def test_a_sound_round_has_none(case):
     assert round_fault(job.accepted().build(), done) is None
 
 
+def with_code(*versions, differing=(1,)):
+    """Return a round whose clients have these versions of one class, and have begun with others if ``differing``."""
+    prints = [{"trainer_fingerprint": f"{'a' * 8}:{version * 32}"} for version in versions]
+    contributors = [contribution(client).model_copy(update=fields) for client, fields in enumerate(prints)]
+    discrepancies = {"CodeDiffers": differing} if differing else None
+    return record(2, 0, 1).model_copy(update={"contributors": contributors, "discrepancies": discrepancies})
+
+
 IDLE = {"notices": ("ZeroUpdate", "Idle")}
+LOST = {"notices": ("Rounded", "ChannelLost")}
+ALL_LOST = record(1, 0).model_copy(update={"contributors": [contribution(0).model_copy(update=LOST)]})
+ALGORITHM = OWN.having(strategy={"name": "own:Algorithm"})
+GROUPS = a_job().having(clientGroups=[{"name": name, "replicas": 1, "trainer": "own:Trainer"} for name in "ab"])
 FAULTY = {
+    "a channel of own:Algorithm at every client": ("ChannelLost", ALGORITHM, ALL_LOST),
+    "at client 1 differs from that of other clients of the group": ("MixedCode", OWN, with_code("1", "2", "1")),
     "client 1 did not read FedProx's mu in round 1": ("SettingIgnored", OWN, reported(1, unread=("proximal_mu",))),
     "did not read training.learningRateSchedule": ("SettingIgnored", SCHEDULED, reported(2, unread=("learning_rate",))),
     "client 1 did not change the model in round 2": ("ModelUnchanged", OWN, reported(2, **IDLE)),
     "the tensor 'var' below zero": ("NegativeVariance", OWN, record(3, 0, 1, negative_variances=("var",))),
 }
 ALLOWED = {
+    "other clients have larger values": (ALGORITHM, reported(1, **LOST)),
+    "groups may have their own code": (GROUPS, with_code("1", "2", differing=(0, 1))),
+    "the code was corrected at all clients": (OWN, with_code("2", "2")),
+    "one site has edited its code": (OWN, with_code("1", "2", differing=())),
     "it has metrics, so it may have converged": (OWN, reported(2, notices=("ZeroUpdate",))),
     "round 1 may warm up": (OWN, reported(1, **IDLE)),
     "only personal layers train": (OWN.having(model={"name": "own", "exclude": ["head.*"]}), reported(2, **IDLE)),

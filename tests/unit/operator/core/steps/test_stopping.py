@@ -9,6 +9,7 @@ from fedjob_operator._api.status_models import BestModel, Metric
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import PodPhase, PodRole
+from fedjob_operator._core.steps.participation import Tally
 from fedjob_operator._core.steps.stopping import completion, improves
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
@@ -101,6 +102,18 @@ def test_reaching_the_target_stops_in_the_same_write_as_the_round():
     assert (written.status.phase, written.status.reason) == (Phase.COMPLETE, Reason.TARGET_REACHED)
     assert written.status.message == "accuracy 0.98 reached the target 0.97"
     assert (written.status.rounds.committed, written.status.best.round) == (1, 1)
+
+
+@pytest.mark.parametrize(("earlier", "phase"), [([1, 0, 0], Phase.RUNNING), ([0, 1, 1], Phase.COMPLETE)])
+def test_personal_models_reach_the_target_only_once_every_client_has_one(earlier, phase):
+    done = record(2, 0, expects_evaluation=True, metrics={"accuracy": 0.98})
+    what = seen().aggregator(committed=1).ready(0, 1, 2).round(2, RoundState.EVALUATED, record=done)
+    job = a_job().rounds(9).evaluated().objective()
+    job = job.having(
+        stop={"target": 0.97}, model={"name": "mlp", "exclude": ["w2"]}, roundPolicy={"clientsPerRound": 1}
+    )
+    written, _ = settled(job.in_round(2, 0).with_status(participation=Tally(earlier, [0] * 3).encoded()), what)
+    assert (written.status.phase, written.status.rounds.committed) == (phase, 2)
 
 
 def test_a_finished_job_stays_as_it_is():

@@ -1,9 +1,9 @@
-"""Choose the rounds, batch size, learning rate and strategy that ``fedjob init`` writes for a fine-tuning job.
+"""Choose the learning rate for a base, and the settings that ``fedjob init`` writes for a fine-tuning job.
 
-They depend on the architecture of the base, whose files are pinned at that point. The manifest's own defaults cannot,
-since the operator never reads a base.
+The operator never reads a base. So a manifest without a rate gets ``adaptRate``, with which the clients choose it.
 """
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 from fedjob_protocol._registry.model_traits import model_traits
@@ -28,15 +28,14 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     traits = model_traits(model)
     check_fit(model, traits.data_set, pinned)
     parameters = _model_parameters(traits, pinned, lora=lora)
-    defaults = training_defaults(model, parameters, None)
-    rate = _learning_rate(pinned, lora=lora, has_images=traits.data_set == "images")
     spec: dict[str, Any] = {
         "rounds": 5 if traits.data_set == "texts" else 8,
         "model": {"name": model, "parameters": parameters},
+        # These are the defaults, written out since people tune them first.
         "training": {
             "epochs": 1,
-            "batchSize": defaults["batch_size"],
-            "learningRate": rate or defaults["learning_rate"],
+            "batchSize": training_defaults(model, parameters, None)["batch_size"],
+            "learningRate": learning_rate(model, parameters, pinned),
             "learningRateSchedule": {"name": "Cosine"},
             "optimizer": {"name": "Adam"},
         },
@@ -68,12 +67,13 @@ def _is_convolutional(pinned: PinnedBase) -> bool:
     return any(name in _architecture(pinned) for name in CONVOLUTIONAL)
 
 
-def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float | None:
-    """Return the rate for an architecture; ``None`` if the default suits it."""
+def learning_rate(model: str, parameters: Mapping[str, Any], pinned: PinnedBase) -> float:
+    """Return the rate of Adam for the architecture of a base."""
+    lora = parameters.get("lora") is not None
     if _is_convolutional(pinned):
         return 0.002 if lora else 0.003
     if lora:
-        return None
+        return float(training_defaults(model, parameters, None)["learning_rate"])
     # Wide models do not survive BERT's usual rate, and narrow encoders of text need more.
     rate = _BERT_RATE
     width = pinned.config.get("hidden_size")
@@ -81,7 +81,7 @@ def _learning_rate(pinned: PinnedBase, *, lora: bool, has_images: bool) -> float
         rate *= (_BERT_WIDTH / width) ** 2
     if "dino" in _architecture(pinned):
         highest_rate = 0.00002
-    elif has_images:
+    elif model_traits(model).data_set == "images":
         highest_rate = 0.00005
     else:
         highest_rate = 0.0002

@@ -24,10 +24,12 @@ from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._registry.training_defaults import training_defaults
 from fedjob_protocol._runtime.environment import HUB_KERNELS_VARIABLE
 from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase
+from fedjob_workloads._finetuning.trainers.defaults import learning_rate
 from fedjob_workloads._finetuning.trainers.lora import widen_trained_tensors, with_adapters
 from fedjob_workloads._finetuning.trainers.recomputation import start_recomputing
 
@@ -61,6 +63,12 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self.base = base
         self.base_digest = base.digest
         self._lora = settings.lora
+        self._rate_factor = 1.0
+        if settings.adapt_rate:
+            name, parameters = context.model.name, context.model.parameters
+            rate = learning_rate(name, parameters, base)
+            self._rate_factor = rate / training_defaults(name, parameters, None)["learning_rate"]
+            _log.info("adaptRate multiplies the learning rate by %g", self._rate_factor)
         self._base_type = settings.lora.base_type if settings.lora else None
         self._check_data()
         os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")  # it would use all cores, not only this client's
@@ -181,8 +189,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
     @override
     def make_optimizer(self, parameters: Iterable[Any], config: TrainConfig) -> Any:
         optimizer = super().make_optimizer(parameters, config)
-        if config.optimizer.name != "SGD":
-            for group in optimizer.param_groups:
+        for group in optimizer.param_groups:
+            group["lr"] *= self._rate_factor
+            if config.optimizer.name != "SGD":
                 group["fused"] = True  # on the CPU, a plain step of Adam takes nearly as long as a small batch
         return optimizer
 
