@@ -4,6 +4,7 @@ import errno
 import hashlib
 import importlib
 import json
+import mmap
 import os
 import shutil
 import subprocess
@@ -196,8 +197,11 @@ def test_a_file_that_was_half_copied_is_not_taken_for_the_clients(home):
         assert texts(".") == {"log.txt": "mine\n", "data/rows.txt": "rows", **IMAGES}
 
 
+@pytest.mark.parametrize("has_events", [False, True])
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_the_clients_of_a_host_have_their_own_files_and_those_of_the_import(home, is_killed):
+def test_the_clients_of_a_host_have_their_own_files_and_those_of_the_import(home, monkeypatch, is_killed, has_events):
+    if not has_events:
+        monkeypatch.setattr(copies.Watcher, "used", lambda _: None)
     workspace = opened(home, inputs=["images"])
     for number in (1, 2):
         with as_client(workspace, hosts=9):
@@ -294,3 +298,72 @@ def test_a_cache_beside_the_data_is_no_change_of_them(home):
         assert tracker.added_to(TrainingReport(), 1).notices is None
         (home / "data/rows.txt").write_text("other rows")
         assert tracker.added_to(TrainingReport(), 2).notices == ("DataChanged",)
+
+
+def test_odd_files_hide_no_others(home):
+    name = os.fsdecode(b"caf\xe9.txt")
+    write_files(home, {name: "latin", "fixed.txt": "read-only"})
+    (home / "fixed.txt").chmod(0o444)
+    (home / "a-loop").symlink_to("a-loop")
+    (home / "a-lost").symlink_to("nowhere")
+    os.mkfifo(home / "a-pipe")
+    expected = {name: "latin", "fixed.txt": "read-only", "log.txt": "mine\n", "data/rows.txt": "rows", **IMAGES}
+    workspace = opened(home)
+    with as_client(workspace, hosts=2):
+        for index in (0, 1):
+            folders.switch_client(config_of(index))
+            assert texts(".") == expected
+            Path(name).write_text(str(index))
+    close_workspace(workspace)
+    assert texts(workspace.root) == {f"client-{index}/project/{name}": str(index) for index in (0, 1)}
+
+
+@pytest.mark.parametrize("hosts", [None, 2])
+def test_nothing_is_deleted_through_a_link_that_a_client_has_made(home, hosts):
+    write_files(home, {"data/read.py": "code"})
+    for _ in range(2):
+        workspace = opened(home)
+        with as_client(workspace, hosts=hosts):
+            if not Path(workspace.root, "client-0/project/data").is_symlink():
+                folders.switch_client(config_of(0))
+                shutil.rmtree("data")
+                Path("data").symlink_to(home / "data")
+        close_workspace(workspace)
+        assert texts(home / "data") == {"rows.txt": "rows", "read.py": "code"}
+        assert Path(workspace.root, "client-0/project/data").is_symlink()
+
+
+def test_data_below_an_input_that_is_a_link(home):
+    (home / "scans").symlink_to("images")
+    with as_client(opened(home, inputs=["scans"], data=["scans/a"]), data={"name": "own", "path": "scans/a"}):
+        assert texts("scans/") == texts(home / "images")
+
+
+@pytest.mark.parametrize("pattern", ["**/*.txt", "*"])
+def test_a_pattern_finds_nothing_in_runs_environments_and_state(home, pattern):
+    write_files(home, dict.fromkeys(["env/pyvenv.cfg", "env/list.txt", "state/party.key", "state/rows.txt"], ""))
+    workspace = opened(home, inputs=[pattern])
+    with as_client(workspace):
+        Path("private.txt").touch()
+    with as_client(workspace, 1):
+        assert set(texts(".")) == {"log.txt", "data/rows.txt", *IMAGES}
+
+
+def test_a_copy_that_the_user_has_deleted_after_a_kill_is_made_anew(home):
+    with as_client(workspace := opened(home)):
+        before = texts(".")
+    shutil.rmtree(Path(workspace.root, "client-0"))
+    with as_client(opened(home)):
+        assert texts(".") == before
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
+def test_a_host_looks_only_at_the_files_that_a_client_has_used(home):
+    with as_client(opened(home), hosts=2):
+        folders.switch_client(config_of(0))
+        with Path("log.txt").open("r+b") as log, mmap.mmap(log.fileno(), 0) as content:
+            content[:1] = b"l"
+            with mock.patch.object(copies, "_version", wraps=copies._version) as version:
+                folders.switch_client(config_of(1))
+        assert Path("log.txt").read_text() == "mine\n"
+        assert {Path(call.args[0]).name for call in version.call_args_list} == {"project", "log.txt"}

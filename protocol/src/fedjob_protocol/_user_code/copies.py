@@ -1,21 +1,26 @@
-"""One process's copy of a job's folder, and the turns that the clients of a host take in it.
+"""Keep one process's copy of a job's folder, and let the clients of a host take turns in it.
 
-A record beside the copy lists what was put there. All else, and all that has changed since, is the client's own. When
-the run stops, only that stays. Each step can be repeated after a kill.
+A record beside the copy lists the files that were put there. All other files, and those that have changed since, are
+the client's own. When the run stops, only they stay. Each step can be repeated after a kill.
 """
 
 import json
 import os
 import shutil
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
 from fedjob_protocol._user_code.listing import MAX_BYTES, Entry
+from fedjob_protocol._user_code.watcher import Watcher
 
 _COMPILED: Final = "__pycache__"
+_COPIED: Final = 0
+_UNLINKED_INPUT: Final = 1
+"""In a recorded version, both stand in place of the inode, which only a hard link has."""
 
 
 class Copy:
@@ -26,8 +31,10 @@ class Copy:
         self.root = root
         self.place = place
         self.folder = root / place
+        self._prefix = f"{self.folder}{os.sep}"
         self._record = root.with_name(f".{root.name}.json")
         self._turn = root.with_name(f".{root.name}.turn")
+        self._partial = root.with_name(f".{root.name}.part")
         self._spare_bytes = MAX_BYTES
         """The bytes of inputs that may still be copied where no hard link is possible."""
 
@@ -40,42 +47,44 @@ class Copy:
         self.empty()
         removed = set(self._read()["removed"])
         self.folder.mkdir(parents=True, exist_ok=True)
-        is_new = not any(files for _, _, files in os.walk(self.root))
-        entries = [
-            entry
-            for entry in entries
-            if entry.name.endswith(".py")
-            or (entry.name not in removed and (is_new or entry.is_folder or not os.path.lexists(self._at(entry.name))))
-        ]
-        files = [entry for entry in entries if not entry.is_folder]
-        folders = sorted({entry.name if entry.is_folder else os.path.dirname(entry.name) for entry in entries})
-        self._write(removed=sorted(removed), pending=[*folders, *(entry.name for entry in files)])
+        own = {os.path.join(path, name) for path, folders, files in os.walk(self.root) for name in (*folders, *files)}
+        is_plain = self._folder_test()
+        wanted = {entry.name if entry.is_folder else os.path.dirname(entry.name) for entry in entries}
+        folders = {name for name in wanted if is_plain(self.at(name))}
+        files = [entry for entry in entries if not entry.is_folder and os.path.dirname(entry.name) in folders]
+        left_out = removed.union(entry.name for entry in files if self.at(entry.name) in own)
+        files = [entry for entry in files if entry.name.endswith(".py") or entry.name not in left_out]
+        self._write(removed=sorted(removed), folders=sorted(folders), pending=[entry.name for entry in files])
         for name in folders:
-            with suppress(FileExistsError, NotADirectoryError):  # the client has a file of that name
-                os.makedirs(self._at(name), exist_ok=True)
+            os.makedirs(self.at(name), exist_ok=True)
         versions = {entry.name: self._put(entry.name, is_input=entry.is_input) for entry in files}
-        self._write(is_filled=True, removed=sorted(removed), files=versions, pending=folders)
+        self._write(is_filled=True, removed=sorted(removed), folders=sorted(folders), files=versions)
 
     def empty(self) -> None:
         """Delete all that is not the client's own."""
         self.end_turns()
+        self._partial.unlink(missing_ok=True)
         record = self._read()
-        removed, pending = record["removed"], record["pending"]
-        for name, version in record["files"].items():
-            if version and (present := _version(self._at(name))) is None:
-                removed.append(name)
-            elif version and _is_same(version, present):
-                pending.append(name)
-        if not pending:
+        removed, folders, pending = record["removed"], record["folders"], record["pending"]
+        if not folders:
             return
-        self._write(removed=removed, pending=pending)
-        for path in sorted(map(self._at, pending), key=len, reverse=True):
-            with suppress(OSError):  # it is gone, or has files of the client
-                if os.path.isdir(path) and not os.path.islink(path):
-                    shutil.rmtree(os.path.join(path, _COMPILED), ignore_errors=True)
-                    os.rmdir(path)
-                else:
+        files = record["files"] if self.folder.is_dir() else {}  # the user may have deleted the whole copy
+        for name, version in files.items():
+            present = _version(self.at(name))
+            if version and not present:
+                removed.append(name)
+            elif _is_same(version, present):
+                pending.append(name)
+        self._write(removed=removed, folders=folders, pending=pending)
+        is_plain = self._folder_test()
+        for path in map(self.at, pending):
+            if is_plain(os.path.dirname(path)):
+                with suppress(OSError):  # it is gone
                     os.unlink(path)
+        for path in filter(is_plain, sorted(map(self.at, folders), reverse=True)):
+            shutil.rmtree(os.path.join(path, _COMPILED), ignore_errors=True)
+            with suppress(OSError):  # it is gone, or has files of the client
+                os.rmdir(path)
         self._write(removed=removed)
 
     def end_turns(self) -> None:
@@ -87,9 +96,14 @@ class Copy:
 
     def begin_turns(self) -> "Turns":
         """Let several clients take turns in this copy. They all get the files that it has now."""
-        folders = {os.path.relpath(path, self.folder): [*names, *files] for path, names, files in os.walk(self.root)}
-        files = {name: old for name, old in self._read()["files"].items() if _is_same(old, _version(self._at(name)))}
-        known = {"folders": {name: folders[name] for name in folders if _COMPILED not in name}, "files": files}
+        folders = {
+            os.path.relpath(path, self.folder): [*subfolders, *files]
+            for path, subfolders, files in os.walk(self.root)
+            if _COMPILED not in Path(path).parts
+        }
+        versions = self._read()["files"]
+        unchanged = {name: old for name, old in versions.items() if _is_same(old, _version(self.at(name)))}
+        known = {"folders": folders, "files": unchanged}
         self._turn.write_text(f"{'':32}\n{json.dumps(known)}", encoding="ascii")
         return Turns(self, known, "")
 
@@ -103,51 +117,61 @@ class Copy:
 
     def restore(self, name: str, version: list[int]) -> list[int] | None:
         """Put back a file that a client of a host has changed, and return its version."""
-        present = self._put(name, is_input=bool(version[2]))
+        present = self._put(name, is_input=version[2] != _COPIED)
         if not _is_same(version, present):  # the user has edited it meanwhile
             record = self._read()
             self._write(**record | {"files": record["files"] | {name: present}})
         return present
 
-    def _at(self, name: str) -> str:
-        return os.path.normpath(f"{self.folder}{os.sep}{name}")
+    def at(self, name: str) -> str:
+        """Return the path of a name in this copy."""
+        return os.path.normpath(self._prefix + name)
+
+    def _folder_test(self) -> Callable[[str], bool]:
+        """Return a test that fails if a client has a file or link on a folder's path. A link may lead to the user's."""
+
+        @cache
+        def is_plain(path: str) -> bool:
+            if len(path) <= len(str(self.root)):
+                return True
+            return not os.path.islink(path) and not os.path.isfile(path) and is_plain(os.path.dirname(path))
+
+        return is_plain
 
     def _put(self, name: str, *, is_input: bool) -> list[int] | None:
-        source, target = os.path.normpath(f"{self.home}{os.sep}{name}"), self._at(name)
+        source, target = os.path.normpath(f"{self.home}{os.sep}{name}"), self.at(name)
+        if is_input and (version := _hard_link(source, target)):
+            return version
         try:
-            if not (is_input and self._link(source, target)):
+            if is_input and not self._reserve(source):
+                _symbolic_link(source, target)
+            else:
                 status = os.stat(source)
-                with suppress(FileNotFoundError):
-                    os.unlink(target)  # it may be a link to the user's file
-                shutil.copyfile(source, target)
-                os.chmod(target, stat.S_IMODE(status.st_mode) | stat.S_IWUSR)  # Windows deletes no read-only file
-                os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
+                shutil.copyfile(source, self._partial)
+                os.chmod(
+                    self._partial, stat.S_IMODE(status.st_mode) | stat.S_IWUSR
+                )  # Windows deletes no read-only file
+                os.utime(self._partial, ns=(status.st_atime_ns, status.st_mtime_ns))
+                os.replace(self._partial, target)
         except (FileNotFoundError, NotADirectoryError):  # the user has just deleted it, or the client its folder
             return None
         except PermissionError:
             if os.access(source, os.R_OK):
                 raise
             return None
-        version = _version(target)
-        return version and [*version[:2], version[2] if is_input and not os.path.islink(target) else int(is_input)]
+        status = os.lstat(target)
+        return [status.st_size, status.st_mtime_ns, _UNLINKED_INPUT if is_input else _COPIED]
 
-    def _link(self, source: str, target: str) -> bool:
-        """Link an input; return false if it has to be copied. Only a hard link is a real file to every program."""
-        with suppress(OSError):
-            if not os.path.islink(source):
-                os.link(source, target)
-                return True
-        if os.path.isfile(source) and (size := os.path.getsize(source)) <= self._spare_bytes:
-            self._spare_bytes -= size
+    def _reserve(self, source: str) -> bool:
+        """Return whether an input is a file that may still be copied, and count its bytes if so."""
+        size = os.path.getsize(source)
+        if os.path.isdir(source) or size > self._spare_bytes:
             return False
-        try:
-            os.symlink(os.path.realpath(source), target, target_is_directory=os.path.isdir(source))
-        except OSError as error:
-            raise OSError(f"cannot link the input {source}; keep the run's folder on the same disk: {error}") from None
+        self._spare_bytes -= size
         return True
 
     def _read(self) -> dict[str, Any]:
-        record = {"is_filled": False, "removed": [], "files": {}, "pending": []}
+        record = {"is_filled": False, "removed": [], "files": {}, "folders": [], "pending": []}
         with suppress(FileNotFoundError):
             record |= json.loads(self._record.read_bytes())
         return record
@@ -161,34 +185,37 @@ class Copy:
 class Turns:
     """Keeps the files of a host's clients apart, although they share one copy and so one ``__file__``.
 
-    After a client's turn, its files move to a folder of its own, and they come back for its next turn. A turn without
-    files costs a look at the time of each folder, and of each copied file that is no code.
+    After a client's turn, its files move to a folder of its own, and they come back for its next turn. Where the
+    system does not tell which files were used, each turn costs a look at each folder and each copied file but code.
     """
 
     def __init__(self, copy: Copy, known: dict[str, Any], client: str) -> None:
         self._copy = copy
         self._client = client
-        self._names: dict[str, list[str]] = known["folders"]
+        self._children: dict[str, list[str]] = known["folders"]
         self._files: dict[str, list[int] | None] = known["files"]
-        self._paths = {name: os.path.normpath(copy.folder / name) for name in self._names}
+        self._folders = {self._copy.at(name): name for name in self._children}
+        self._names = {self._copy.at(name): name for name in self._files}
         self._times: dict[str, int] = {}
-        self._watched = {
-            name: os.path.normpath(copy.folder / name)
-            for name, version in self._files.items()
-            if version and not version[2] and not name.endswith(".py")
-        }
+        self._watcher = Watcher()
+        copied = (name for name, version in self._files.items() if version and version[2] == _COPIED)
+        self._watched = [name for name in copied if not name.endswith(".py")]
 
     def give(self, client: str | None) -> None:
         """Put away the files of the present client, and bring those of the next."""
         if client == self._client:
             return
-        changed = {name for name, path in self._watched.items() if not _is_same(self._files[name], _version(path))}
-        folders = [name for name, path in self._paths.items() if _time(path) != self._times.get(name, -1)]
+        used = self._watcher.used()
+        if used and not self._folders.keys().isdisjoint(used):  # a folder has moved with all its content
+            used = None
+        candidates = self._folders.keys() if used is None else self._folders.keys() & map(os.path.dirname, used)
+        folders = [path for path in sorted(candidates) if _time(path) != self._times.get(path, -1)]
         if self._client:
-            self._put_away(folders, changed)
-        for name in folders:  # an old time shows even a change in the next instant
-            os.utime(self._paths[name], (10**9, 10**9))
-            self._times[name] = os.stat(self._paths[name]).st_mtime_ns
+            self._put_away(folders, used)
+        for path in folders:
+            os.utime(path, (10**9, 10**9))  # an old time shows even a change in the next instant
+            self._times[path] = os.stat(path).st_mtime_ns
+            self._watcher.watch(path)
         self._client = client or ""
         self._copy.note_turn(self._client)
         if client and os.path.isdir(own := f"{self._copy.root.parent}{os.sep}{client}"):
@@ -199,15 +226,21 @@ class Turns:
         self.give(None)
         return set(filter(Path.is_file, self._copy.root.with_name(client).rglob("*")))
 
-    def _put_away(self, folders: Sequence[str], changed: set[str]) -> None:
-        for folder in folders:
-            os.makedirs(self._paths[folder], exist_ok=True)
-            for child in set(os.listdir(self._paths[folder])).difference(self._names[folder], [_COMPILED]):
+    def _put_away(self, folders: Sequence[str], used: set[str] | None) -> None:
+        """Move the client's files to its folder, and restore ours. Only the ``used`` paths count, if they are known."""
+        suspects = set(self._watched) if used is None else {self._names.get(path, "") for path in used}
+        for path in folders:
+            folder = self._folders[path]
+            if os.path.islink(path) or os.path.isfile(path):  # a link may lead to the user's files
+                self._keep(folder)
+            os.makedirs(path, exist_ok=True)
+            for child in set(os.listdir(path)).difference(self._children[folder], [_COMPILED]):
                 self._keep(os.path.join(folder, child))
-            changed.update(os.path.normpath(os.path.join(folder, child)) for child in self._names[folder])
-        for name in changed:
+            if used is None:
+                suspects.update(os.path.normpath(os.path.join(folder, child)) for child in self._children[folder])
+        for name in suspects:
             version = self._files.get(name)
-            if version and not _is_same(version, present := _version(os.path.normpath(self._copy.folder / name))):
+            if version and not _is_same(version, present := _version(self._copy.at(name))):
                 if present:
                     self._keep(name)
                 self._files[name] = self._copy.restore(name, version)
@@ -215,7 +248,7 @@ class Turns:
     def _keep(self, name: str) -> None:
         target = os.path.normpath(self._copy.root.with_name(self._client) / self._copy.place / name)
         os.makedirs(os.path.dirname(target), exist_ok=True)
-        merge(os.path.normpath(self._copy.folder / name), target)
+        merge(self._copy.at(name), target)
 
 
 def merge(source: str, target: str) -> None:
@@ -228,13 +261,30 @@ def merge(source: str, target: str) -> None:
         os.replace(source, target)
 
 
+def _hard_link(source: str, target: str) -> list[int] | None:
+    """Link an input if that is possible, and return its version. Only a hard link is a real file to every program."""
+    with suppress(OSError):
+        status = os.lstat(source)
+        if not stat.S_ISLNK(status.st_mode):
+            os.link(source, target)
+            return [status.st_size, status.st_mtime_ns, status.st_ino]
+    return None
+
+
+def _symbolic_link(source: str, target: str) -> None:
+    try:
+        os.symlink(os.path.realpath(source), target, target_is_directory=os.path.isdir(source))
+    except OSError as error:
+        raise OSError(f"cannot link the input {source}; keep the run's folder on the same disk: {error}") from None
+
+
 def _time(path: str) -> int | None:
     version = _version(path)
     return version[1] if version else None
 
 
 def _version(path: str) -> list[int] | None:
-    """Return size, time and inode. In a record, the last is 0 for a copied file."""
+    """Return the size, time and inode of a file."""
     try:
         status = os.lstat(path)
     except OSError:
@@ -244,4 +294,4 @@ def _version(path: str) -> list[int] | None:
 
 def _is_same(recorded: list[int] | None, present: list[int] | None) -> bool:
     """Return whether a file is as we have put it. A hard link is so even if the user has edited the input."""
-    return bool(recorded and present and (recorded[:2] == present[:2] or 0 != recorded[2] == present[2]))
+    return bool(recorded and present and (recorded[:2] == present[:2] or _UNLINKED_INPUT < recorded[2] == present[2]))

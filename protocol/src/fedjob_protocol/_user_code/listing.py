@@ -9,6 +9,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -40,6 +41,9 @@ class Entry(NamedTuple):
     is_input: bool
     """True if it is only read, so that a link can stand for it."""
     size: int = 0
+    """The bytes to copy."""
+    is_link: bool = False
+    """True for an input that is a symbolic link to a folder."""
 
 
 def is_environment(path: str | Path) -> bool:
@@ -48,12 +52,22 @@ def is_environment(path: str | Path) -> bool:
 
 
 def matches(home: Path, patterns: Iterable[str]) -> list[str]:
-    """Return the existing paths for some names or patterns."""
-    return [
-        name
-        for pattern in patterns
-        for name in ([pattern] if _has(home, pattern) else glob.glob(pattern, root_dir=home, recursive=True))
-    ]
+    """Return the existing paths for some names or patterns. A pattern finds nothing in environments and runs."""
+
+    @cache
+    def is_searched(name: str) -> bool:
+        if os.path.basename(name) in ("", os.curdir, os.pardir):
+            return True
+        return not _is_left_out(os.path.join(home, name)) and is_searched(os.path.dirname(name))
+
+    names = []
+    for pattern in patterns:
+        if _has(home, pattern):
+            names.append(pattern)
+        else:
+            found = map(os.path.normpath, glob.glob(pattern, root_dir=home, recursive=True))
+            names += [name for name in found if is_searched(name if (home / name).is_dir() else os.path.dirname(name))]
+    return names
 
 
 def names_of(home: Path, paths: Iterable[str], within: Sequence[Path] | None = None) -> list[str]:
@@ -85,7 +99,9 @@ def listing(home: Path, *, code: Sequence[str], inputs: Sequence[str], left_out:
     entries = list(islice(copied, 10 * MAX_FILES))  # enough to name what is large
     _check_size(home, entries)
     others = {*inputs, *folders}
-    return entries + [entry for name in inputs for entry in _tree(home, name, others, is_input=True)]
+    linked = [entry for name in inputs for entry in _tree(home, name, others, is_input=True)]
+    links = tuple(f"{entry.name}{os.sep}" for entry in linked if entry.is_link)  # a link brings all that is below it
+    return entries + [entry for entry in linked if not entry.name.startswith(links)]
 
 
 def _tree(
@@ -94,8 +110,9 @@ def _tree(
     """Yield a file, or a folder and its content. The user's links are followed, except among the inputs."""
     path = os.path.normpath(os.path.join(home, name))
     with suppress(OSError):  # the user's code could not read it either
-        if os.path.isfile(path) or (is_input and os.path.islink(path)):
-            yield Entry(name, is_folder=False, is_input=is_input, size=os.lstat(path).st_size)
+        is_file = os.path.isfile(path)
+        if is_file or (is_input and os.path.islink(path)):
+            yield Entry(name, is_folder=False, is_input=is_input, size=os.path.getsize(path), is_link=not is_file)
             return
         real = os.path.realpath(path)
         if any(Path(folder).is_relative_to(real) for folder in above):  # a link that leads in a circle
@@ -104,20 +121,22 @@ def _tree(
         yield Entry(name, is_folder=True, is_input=is_input)
         for child in children:
             below = child.name if name == os.curdir else f"{name}{os.sep}{child.name}"
-            is_way_back = name.endswith(os.pardir) and home.is_relative_to(child.path)
-            if (below := os.path.relpath(child, home) if is_way_back else below) in skipped or child.name in _TOOLS:
+            if name.endswith(os.pardir) and home.is_relative_to(child.path):  # it leads back to the home
+                below = os.path.relpath(child, home)
+            if below in skipped or child.name in _TOOLS:
                 continue
-            if child.is_file():
-                yield Entry(below, is_folder=False, is_input=is_input, size=child.stat().st_size)
-            elif child.is_dir() and not (is_environment(child.path) or _is_ours(child)):
-                yield from _tree(home, below, skipped, is_input=is_input, above=(*above, real))
+            with suppress(OSError):  # a broken link must not hide the files after it
+                if child.is_file():
+                    yield Entry(below, is_folder=False, is_input=is_input, size=0 if is_input else child.stat().st_size)
+                elif child.is_dir() and not _is_left_out(child.path):
+                    yield from _tree(home, below, skipped, is_input=is_input, above=(*above, real))
 
 
-def _is_ours(folder: os.DirEntry[str]) -> bool:
-    """Return whether a folder is that of a run, a server, a hub, a site's state or a trial."""
-    if folder.name.startswith((COPIES_FOLDER, WORK_PREFIX)) or _has(folder.path, *PRIVATE_MARKERS):
+def _is_left_out(folder: str) -> bool:
+    """Return whether a folder is an environment, or that of a run, a server, a hub, a site's state or a trial."""
+    if is_environment(folder) or os.path.basename(folder).startswith((COPIES_FOLDER, WORK_PREFIX)):
         return True
-    return _has(folder.path, "job.json", "logs") and _has(folder.path, "lock")
+    return _has(folder, *PRIVATE_MARKERS) or (_has(folder, "job.json", "logs") and _has(folder, "lock"))
 
 
 def _has(folder: str | Path, *names: str) -> bool:

@@ -1,4 +1,4 @@
-"""The copies in which the processes of a job with own code work on this machine, from its start to its end.
+"""Open and close the copies in which the local processes of a job with own code work.
 
 Pods share no files. So each local process makes a `Copy` of the home, and works and imports there.
 """
@@ -27,7 +27,7 @@ _PLACE_FILE: Final = ".place"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workspace:
-    """All that a process has to know to make its copy. It travels in the environment."""
+    """The settings from which a process makes its copy. They are passed in an environment variable."""
 
     home: str
     """The resolved folder in which the job's relative paths start."""
@@ -140,18 +140,21 @@ def temporary_copy(workspace: Workspace, name: str, data: Sequence[str]) -> Iter
     """Work in a copy that is thrown away, with all modules that were imported from it; raise `OSError`."""
     home = Path(workspace.home)
     is_other_disk = Path(tempfile.gettempdir()).stat().st_dev != home.stat().st_dev
-    needs_hard_links = is_other_disk and (workspace.inputs or data) and os.access(home, os.W_OK)
-    run = Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home if needs_hard_links else None)).resolve()
-    path, environment = list(sys.path), {name: os.environ.get(name) for name in ("PYTHONPATH", "PWD", COPY_VARIABLE)}
+    has_inputs = bool(workspace.inputs or data)
+    is_in_home = has_inputs and is_other_disk and os.access(home, os.W_OK)  # a hard link cannot cross disks
+    run = Path(tempfile.mkdtemp(prefix=WORK_PREFIX, dir=home if is_in_home else None)).resolve()
+    import_path = list(sys.path)
+    variables = ("PYTHONPATH", "PWD", COPY_VARIABLE)
+    environment = {variable: os.environ[variable] for variable in variables if variable in os.environ}
     try:
         with chdir(home):
             workspace = open_workspace(workspace, run)
             yield workspace, workspace.enter(name, data)
     finally:
-        sys.path[:] = path
-        for variable, value in environment.items():
+        sys.path[:] = import_path
+        for variable in variables:
             os.environ.pop(variable, None)
-            os.environ |= {} if value is None else {variable: value}
+        os.environ.update(environment)
         for key, module in list(sys.modules.items()):
             # Some modules run code when an attribute is read.
             with suppress(AttributeError, TypeError):
@@ -191,8 +194,11 @@ def _deepen(aside: Path, root: Path, home: Path) -> None:
     root.mkdir(mode=0o700, exist_ok=True)
     if not (root / _PLACE_FILE).exists():
         place = _place(aside)
-        name = [*reversed(home.parts[1:]), *["work"] * (len(place.parts) + 1)][len(place.parts)]
-        (root / _PLACE_FILE).write_text(json.dumps((name / place).as_posix()), encoding="ascii")
+        above = home.parts[:0:-1][len(place.parts) :]  # from the inside out
+        name = above[0] if above else "work"
+        fresh = root / f"{_PLACE_FILE}.new"
+        fresh.write_text(json.dumps((name / place).as_posix()), encoding="ascii")
+        fresh.replace(root / _PLACE_FILE)
     name = _place(root).parts[0]
     for old in aside.iterdir():
         if old.is_dir():
