@@ -24,6 +24,7 @@ from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, traits
 from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.copied_data import compare_rows
 from fedjob_operator._core.diagnostics.model_signatures import compare_announced
 from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
 from fedjob_operator._core.diagnostics.sizing import with_needed_memory
@@ -282,8 +283,8 @@ def _train(context: Context) -> Step:
     if status is not context.status:  # giving way to another job is stored before any pod is deleted
         return Step(status=status)
 
-    # The clients must agree on their columns, their classes and their base model before a round may go on.
-    step = compare_columns(context) or compare_announced(context) or _advance(context)
+    # A round may go on only if the clients have distinct rows, and the same columns, classes and base model.
+    step = compare_rows(context) or compare_columns(context) or compare_announced(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)
     # `observe` writes the readiness of clients and aggregators into the status.

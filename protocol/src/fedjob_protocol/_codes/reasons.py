@@ -473,7 +473,7 @@ class Reason(StrEnum):
     )
     DATA_ERROR = (
         "DataError",
-        "A client cannot read its data.",
+        "A client cannot read its data, or has a copy of another's.",
         (
             "Correct the file in the message, or `data`. On a cluster the round is repeated; the job fails after "
             "`maxAttempts` errors."

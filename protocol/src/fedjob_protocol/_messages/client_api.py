@@ -227,6 +227,8 @@ class ClientInfo(Answer):
     """Number of training examples; the median over the clients limits the weight of updates."""
     labels: LabelCounts | None = None
     """Training examples of each class, if the clients share one data set; absent for a client's own data."""
+    rows_digest: Line | None = Field(default=None, exclude_if=is_absent)
+    """Equal for clients with identical training data; absent for members and with differential privacy."""
     has_table: bool = Field(default=False, exclude_if=is_absent)
     """True if the client needs a survey before it can train."""
     columns: CsvColumns | None = Field(default=None, exclude_if=is_absent)

@@ -125,3 +125,31 @@ def test_large_data_are_sampled_and_still_equal_to_their_copy(tmp_path, monkeypa
     os.utime(written(folder, {"b": "y"}) / "b", (5, 5))
     assert (DataFiles([folder]).digest, files.has_changed()) == (files.digest, True)
     assert DataFiles([written(folder, {"b": "longer"})]).digest != files.digest
+
+
+ROWS = "".join(f"{number},{number % 2}\n" for number in range(80))
+
+
+def rows_digest(folder, name, *, settings=None, privacy=None, **data):
+    config = a_config(data={"name": "csv", "path": str(folder / name), **data}, privacy=privacy)
+    return tracked(config, **settings or {}).rows_digest(config)
+
+
+def test_only_clients_with_the_same_training_rows_have_the_same_digest_of_them(tmp_path):
+    written(tmp_path, {"north": ROWS, "copy": ROWS, "south": ROWS[::-1], "test": ROWS * 2})
+    test = {"testPath": str(tmp_path / "test")}
+    digest = rows_digest(tmp_path, "north", parameters=test)
+    assert digest == rows_digest(tmp_path, "copy") is not None
+    others = [
+        rows_digest(tmp_path, "south", parameters=test),
+        rows_digest(tmp_path, "copy", parameters={"sheet": "second"}),
+        *(rows_digest(tmp_path, "copy", partition={"scheme": "IID", "index": part, "count": 2}) for part in (0, 1)),
+    ]
+    assert len({digest, *others}) == 5
+
+
+def test_members_private_jobs_and_tiny_files_have_no_digest_of_their_rows(tmp_path):
+    written(tmp_path, {"north": ROWS, "tiny": "1,0\n"})
+    assert rows_digest(tmp_path, "north", settings=MEMBER) is None
+    assert rows_digest(tmp_path, "north", privacy=NOISE) is None
+    assert rows_digest(tmp_path, "tiny") is None

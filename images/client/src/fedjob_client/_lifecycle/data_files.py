@@ -55,6 +55,7 @@ class DataFiles:
         self._files = self._list()
         self.digest = _digest(self._files) if self._files else None
         """The hash, or ``None`` without files. It must not leave the site: guesses can be tested with it."""
+        self.size = sum(file.size for file in self._files)
         self._has_changed = False
         self._next_look = 0.0
 

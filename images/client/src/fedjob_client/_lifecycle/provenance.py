@@ -11,6 +11,7 @@ import logging
 import os
 import secrets
 from collections.abc import Sequence
+from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
 from pprint import pformat
@@ -28,7 +29,7 @@ from fedjob_client.settings import Settings
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._records.provenance import Provenance
-from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
 from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._steps.loading import extend_path, offered
@@ -42,6 +43,8 @@ from fedjob_protocol.config import ClientConfig, DataConfig, Role
 
 FOLDER: Final = "_fingerprints"
 """The subfolder of the state directory that holds the keys and first digests."""
+MIN_COMPARED_BYTES: Final = 256
+"""Smaller files of two clients may be equal by chance."""
 
 _log = logging.getLogger(__name__)
 
@@ -63,6 +66,7 @@ class ProvenanceTracker:
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
         self._roots = _data_paths(data) if config.role is Role.TRAINER and of_data else []
+        self._test_roots = set(self._roots[1:]).difference(self._roots[:1])
         # Existing files are hashed at once. Anything else waits for `settle`, because a trainer may download its
         # data, or fill a folder with caches, while it is created.
         self._files = DataFiles(self._roots) if all(map(os.path.isfile, self._roots)) else None
@@ -93,6 +97,22 @@ class ProvenanceTracker:
         data = self._data_fingerprint(self._files.digest) if self._files.digest else None
         self.told = self.told.model_copy(update={"data_fingerprint": data})
         self._is_settled = True
+
+    def rows_digest(self, config: ClientConfig) -> str | None:
+        """Return a hash that is equal for clients with the same training rows, if the operator may compare them."""
+        data = config.data
+        if self._is_member or self._is_private or data.name not in DATA_SETS or not data.path:
+            return None
+        files = self._training_files
+        if files is None or files.digest is None or files.size < MIN_COMPARED_BYTES:
+            return None
+        selection = f"{config.job_uid} {data.parameters.get('sheet')} {data.partition!r}"
+        return sha256(files.digest + selection.encode()).hexdigest()
+
+    @cached_property
+    def _training_files(self) -> DataFiles | None:
+        roots = [root for root in self._roots if root not in self._test_roots]
+        return self._files if roots == self._roots else DataFiles(roots, self._settings.state_dir)
 
     def added_to(self, report: TrainingReport, round_number: int) -> TrainingReport:
         """Return a report with the fingerprints, and with a notice if the files have changed under this process."""

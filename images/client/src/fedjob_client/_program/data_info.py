@@ -1,12 +1,15 @@
 """Describe a client's data in its answer to ``/v1/info``, from which the operator compares and weights the clients."""
 
-from typing import Any
+from typing import Any, Final
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_protocol.config import Role
+
+_MIN_COMPARED_EXAMPLES: Final = 10
+"""Fewer examples of two clients may be equal by chance."""
 
 
 def data_info(loaded: Loaded) -> dict[str, Any]:
@@ -25,6 +28,9 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     if config.role is not Role.TRAINER:
         return fields
     fields["examples"] = announced_examples(trainer)
+    is_tiny = fields["examples"] in range(_MIN_COMPARED_EXAMPLES)
+    if loaded.provenance and not is_tiny:
+        fields["rows_digest"] = loaded.provenance.rows_digest(config)
     fields["has_table"] = table_of(trainer) is not None
     is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
     if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):
