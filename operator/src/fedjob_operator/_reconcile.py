@@ -224,7 +224,7 @@ class Reconciler:
                 self._last_write = loop.time()
                 self.on_change(self._job, job.status)
                 if has_ended(job.status) and not has_ended(decision.status):
-                    # The answers about its end do not apply to a job that goes on.
+                    # The answers about its end do not apply to a job that is continued.
                     await self._performer.close()
                     self._begin()
                 continue

@@ -38,7 +38,7 @@ def submit(
 
 
 def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
-    """Resume a suspended job, or let a finished one go on."""
+    """Resume a suspended job, or continue a finished one."""
     _print_change(cluster, resume_job(ClusterJob(cluster, name), overrides), "patched")
 
 

@@ -20,7 +20,7 @@ def resume_run(folder: RunFolder, overrides: tuple[str, ...], forks: ForkServer)
     """Continue a run, and return the exit code of ``fedjob run``.
 
     Raises:
-        FedjobError: If it is running or cannot go on, or its options are not known.
+        FedjobError: If it is running or cannot be resumed, or its options are not known.
     """
     job = folder.load()
     if folder.is_running():

@@ -1,4 +1,4 @@
-"""Let a job on a cluster go on, for ``fedjob resume``, and for ``fedjob submit`` of a job that has ended.
+"""Continue a job on a cluster, for ``fedjob resume``, and for ``fedjob submit`` of a job that has ended.
 
 Both only edit the job, as ``kubectl`` would. The operator reopens it.
 """
@@ -42,7 +42,7 @@ def problems_of(job: FederatedJob, spec: FederatedJobSpec) -> list[Problem]:
 def edit(
     cluster: Cluster, job: FederatedJob, spec: FederatedJobSpec, *, files: Sequence[str] = (), dry_run: bool = False
 ) -> Document:
-    """Give a job a spec, with the files of any new code, and ask for it to go on if it has failed."""
+    """Update a job's spec, with the files of any new code, and request a retry if the job has failed."""
     annotations: Document = {FILES_ANNOTATION: "\n".join(files)} if files else {}
     if job.status.phase is Phase.FAILED:
         annotations[RESUME] = dump(job.status).get("completionTime")

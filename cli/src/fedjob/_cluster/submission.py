@@ -1,4 +1,4 @@
-"""Create a job on a cluster, for ``fedjob submit``, or let one that has ended go on with the new manifest.
+"""Create a job on a cluster, for ``fedjob submit``, or continue one that has ended with the new manifest.
 
 The user's code goes along as an archive in a ConfigMap. Before anything is stored or replaced, a dry run shows whether
 the API server accepts the job, and keeps its settings of privacy and federation. The traits of a user's algorithm are
@@ -111,7 +111,7 @@ def _warn_of_namespace(cluster: Cluster, job: FederatedJob) -> None:
 def _continue_earlier(
     cluster: Cluster, document: Document, archive: Archive | None, options: SubmitOptions, refusal: ClusterError
 ) -> Document:
-    """Let the job of the same name go on with a new manifest, if it has ended and can. Otherwise raise the refusal."""
+    """Continue the ended job of the same name with a new manifest. If that is not possible, raise the refusal."""
     earlier = cluster.job(document["metadata"]["name"])
     spec = check_document(document).spec
     if archive and earlier.spec.code and earlier.spec.code.digest == digest_of(archive.content):

@@ -24,7 +24,7 @@ class Plan:
     runs: Path = RUNS
     resume: bool = False
     retries: bool = True
-    """If false, a resumed run that has failed stays so, and only tells its hub."""
+    """If false, a failed run is not retried on resuming, and only reports its failure to its hub."""
     events: Path | None = None
     """Parent folder of TensorBoard event files."""
     mlflow: str | None = None

@@ -82,7 +82,7 @@ class RunFolder:
         self.continuation_file = path / "run" / "continue"
         """The command that continues the job, once it is interrupted or has failed."""
         self.log_starts_file = path / "run" / "log-starts"
-        """For each log of an earlier run, the position at which this run continues it, as JSON."""
+        """The JSON file with the position at which this run continues each log of an earlier run."""
         self._read_positions: dict[Path, tuple[int, int]] = {}
         """Lines and bytes of each log that were read, so that only new ones are read again."""
         self._has_known_format = False

@@ -63,7 +63,7 @@ def is_copied(job: FederatedJob) -> bool:
 
 
 def workspace_of(job: FederatedJob, home: Path, import_path: str) -> Workspace:
-    """Return what the processes of a job copy."""
+    """Return the workspace from which the processes of a job make their copies."""
     inputs = job.spec.inputs or ()
     return Workspace(home=str(home.resolve()), import_path=import_path, inputs=inputs, data=declared_paths(job.spec))
 

@@ -25,7 +25,7 @@ WHILE_SUSPENDED: Final = re.compile(
 )
 """Fields that describe pods, and may be changed before round 1, and while the job is suspended or finished."""
 _UNTIL_THE_END: Final = re.compile(r"spec\.(?:rounds|stop|clientGroups\[\d+\]\.(?:replicas|external\.members))")
-"""The fields of `ALWAYS` that reports describe. After the training, they change only if the job goes on."""
+"""The fields of `ALWAYS` that reports describe. After the training, they change only if it is continued."""
 _ABSENT: Final = object()
 
 
@@ -86,7 +86,7 @@ def spec_in_effect(
 
 
 def spec_if_reopened(record: str, edited: FederatedJobSpec, phase: Phase) -> FederatedJobSpec:
-    """Return the accepted spec with the edits that apply if a job goes on after its end."""
+    """Return the accepted spec with the edits that apply if a job is continued after its end."""
     accepted = FederatedJobSpec.model_validate_json(record)
     may_change_code = phase is Phase.FAILED and accepted.code is not None and edited.code is not None
     merge = _Merge(

@@ -94,7 +94,7 @@ def _division(spec: FederatedJobSpec, group: ClientGroup) -> tuple[object, ...]:
 
 
 def _is_in_pod(data: DataSpec) -> bool:
-    """Return whether the data lie where a pod's template or image has a say."""
+    """Return whether a pod's template or image can decide which files are at the data's path."""
     return not is_object_url(data.path) if data.path else data.claim_name is not None
 
 

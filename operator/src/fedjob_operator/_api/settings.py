@@ -76,7 +76,7 @@ class JobSettings(Message):
     client_torch_cpu: ImageSettings | None = None
     """Those of these clients that get no GPU; ``None`` gives them the image of `client_torch`."""
     gpu: GpuSettings = GpuSettings()
-    """Clients with GPUs."""
+    """The settings of clients with GPUs."""
     code: CodeSettings = CodeSettings()
     """Jobs with ``code.git`` or ``code.requirements``."""
     aggregator: ProgramSettings = ProgramSettings(image=f"fedjob.invalid/aggregator:{__version__}")

@@ -40,7 +40,7 @@ def use_cpu_image(
     is_in_template = any("image" in client_container(source) for source in (settings.template, template))
     if group.image or is_in_template:
         return
-    if job.spec.code and job.spec.code.requirements and Device.GPU in devices:  # their lock fits one image
+    if job.spec.code and job.spec.code.requirements and Device.GPU in devices:  # a lock fits only one image
         return
     expects_gpu = group.device is Device.GPU or settings.has_default_devices
     may_get_gpu = expects_gpu or _may_get_gpu(ObjectMetadata.of_job(job, settings).added_to(pod))

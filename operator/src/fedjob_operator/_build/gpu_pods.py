@@ -24,7 +24,7 @@ from fedjob_protocol.config import Device
 def gpus_in(section: ClientGroup | Evaluation) -> int:
     """Return the GPUs of the client in each pod of a group or the evaluator. Those of a claim count as 1."""
     needs_gpu = isinstance(section, ClientGroup) and section.device is Device.GPU
-    of_template = gpus_of({"spec": {"containers": [client_container(section.template)]}})  # a sidecar's are its own
+    of_template = gpus_of({"spec": {"containers": [client_container(section.template)]}})  # sidecars do not count
     return section.gpus or of_template or int(needs_gpu and claims_devices(section.template))
 
 

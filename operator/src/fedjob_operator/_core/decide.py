@@ -283,7 +283,7 @@ def _train(context: Context) -> Step:
     if status is not context.status:  # giving way to another job is stored before any pod is deleted
         return Step(status=status)
 
-    # A round may go on only if the clients have distinct rows, and the same columns, classes and base model.
+    # A round may proceed only if the clients have distinct rows, and the same columns, classes and base model.
     step = compare_rows(context) or compare_columns(context) or compare_announced(context) or _advance(context)
     if step.status.start_time is None and not is_finished(step.status):
         step = watch_startup(context, step)

@@ -17,7 +17,7 @@ from fedjob_protocol.config import Device
 def gpu_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the pods whose built-in model has no use for their GPUs. The groups of an analysis have another rule."""
     model = MODEL_TRAITS.get(spec.model.name)
-    if model is None or model.data_set:  # an own model, or a pretrained one
+    if model is None or model.data_set:  # the model is the user's own, or pretrained
         return
     for position, group in enumerate(spec.client_groups):
         if group.trainer or group.device is Device.CPU:

@@ -10,7 +10,7 @@ __version__ = "0.6.0"
 """Version of all packages, equal to the file VERSION. Metadata cannot tell it: several distributions hold this file."""
 
 PROTOCOL_VERSION: Final = 2
-"""Number of all that programs send each other. Raise it in each release that changes a message, a route or their use.
+"""The version of all messages between programs. Raise it in each release that changes a message, a route or their use.
 
 Programs work together if their numbers are equal. Nothing else tells a peer's abilities.
 """

@@ -55,7 +55,7 @@ class SiteView(Answer):
     key: Identity | None = None
     version: Name | None = None
     mismatch: ShortText | None = None
-    """Set until an agent with the hub's protocol has connected: the refusal that the last one gets."""
+    """The refusal of the site's last agent, until one with the hub's protocol has connected."""
     last_contact: AwareDatetime | None = None
     has_confirmed: bool = False
     """True if it accepts the newest list of keys."""

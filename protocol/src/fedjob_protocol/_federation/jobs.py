@@ -57,7 +57,7 @@ class PodWait(StrEnum):
     START = "Start"
     """It takes long to start, or to load the job."""
     GPU_UNUSED = "GpuUnused"
-    """The last one held a GPU and computed on the CPU, so it is replaced."""
+    """The last pod held a GPU and computed on the CPU, so it is replaced."""
 
 
 class Decision(Answer):

@@ -16,7 +16,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
         "machine",
         "meaning",  # hashes of classes and frozen weights; if one row could change these, no noise would hide it
         "spending",
-        "state_since",  # with noise, of every client that may have a state
+        "state_since",  # with noise, every client that may have a state sends it
         "train_seconds",
     }
 )

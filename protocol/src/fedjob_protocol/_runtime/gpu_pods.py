@@ -16,7 +16,7 @@ GPU_SCRATCH_SIZE: Final = "200Gi"
 """Limit of /tmp and of HOME, which takes downloaded models. These limits reserve nothing."""
 
 Ceiling: TypeAlias = Callable[[str, str, object], Fraction | None]
-"""Gives the most of a resource, from ``limits`` or ``requests``, its name, and the container's own limit, if any."""
+"""A function that returns a resource's maximum, given ``limits`` or ``requests``, its name, and any own limit."""
 
 
 def device_in_pod(device: Device, gpus: int) -> Device:

@@ -61,7 +61,7 @@ class Copy:
         self._write(is_filled=True, removed=sorted(removed), folders=sorted(folders), files=versions)
 
     def empty(self) -> None:
-        """Delete all that is not the client's own."""
+        """Delete all files but the client's own."""
         self.end_turns()
         self._partial.unlink(missing_ok=True)
         record = self._read()
@@ -128,7 +128,7 @@ class Copy:
         return os.path.normpath(self._prefix + name)
 
     def _folder_test(self) -> Callable[[str], bool]:
-        """Return a test that fails if a client has a file or link on a folder's path. A link may lead to the user's."""
+        """Return a test that no client's file or link is on a folder's path. A link may lead to the user's files."""
 
         @cache
         def is_plain(path: str) -> bool:
@@ -293,5 +293,5 @@ def _version(path: str) -> list[int] | None:
 
 
 def _is_same(recorded: list[int] | None, present: list[int] | None) -> bool:
-    """Return whether a file is as we have put it. A hard link is so even if the user has edited the input."""
+    """Return whether a client has left a file alone. A hard link counts as unchanged even if the input was edited."""
     return bool(recorded and present and (recorded[:2] == present[:2] or _UNLINKED_INPUT < recorded[2] == present[2]))

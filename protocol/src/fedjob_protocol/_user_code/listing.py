@@ -30,7 +30,7 @@ _TOOLS: Final = frozenset(
 
 
 class TooLargeError(OSError):
-    """A folder has too much to copy."""
+    """A folder is too large to copy."""
 
 
 class Entry(NamedTuple):
@@ -96,7 +96,7 @@ def listing(home: Path, *, code: Sequence[str], inputs: Sequence[str], left_out:
     folders = [os.curdir, *code]
     skipped = {*folders, *inputs, *left_out, *(os.path.relpath(path, home) for path in old_outputs(home))}
     copied = (entry for name in dict.fromkeys(folders) if name not in inputs for entry in _tree(home, name, skipped))
-    entries = list(islice(copied, 10 * MAX_FILES))  # enough to name what is large
+    entries = list(islice(copied, 10 * MAX_FILES))  # these suffice to name the large folders
     _check_size(home, entries)
     others = {*inputs, *folders}
     linked = [entry for name in inputs for entry in _tree(home, name, others, is_input=True)]
@@ -115,7 +115,7 @@ def _tree(
             yield Entry(name, is_folder=False, is_input=is_input, size=os.path.getsize(path), is_link=not is_file)
             return
         real = os.path.realpath(path)
-        if any(Path(folder).is_relative_to(real) for folder in above):  # a link that leads in a circle
+        if any(Path(folder).is_relative_to(real) for folder in above):  # the link leads in a circle
             return
         children = sorted(os.scandir(path), key=lambda child: child.name)
         yield Entry(name, is_folder=True, is_input=is_input)

@@ -13,7 +13,7 @@ from fedjob_protocol._runtime.user import compiled_code_folder
 WORK_PREFIX: Final = ".fedjob-work"
 """The beginning of the names of temporary working folders."""
 PARENT: Final = "__parent__"
-"""Stands for ``..`` among a client's files."""
+"""The placeholder for ``..`` among a client's files."""
 
 
 def old_outputs(home: Path) -> set[Path]:

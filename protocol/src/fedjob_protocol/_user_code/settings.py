@@ -23,7 +23,7 @@ class ConfigWithCode(ClientConfig):
     """Configuration of a pod that gets code."""
 
     needs_code: bool = False
-    """Never run a trainer of the image."""
+    """True if a trainer must come from the job's code, and never from the image."""
 
 
 def has_code(environment: Mapping[str, str]) -> bool:

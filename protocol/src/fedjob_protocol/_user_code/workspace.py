@@ -34,7 +34,7 @@ class Workspace:
     import_path: str = ""
     """The folders of the code, as in ``PYTHONPATH``. Those outside the home are copied too."""
     inputs: Sequence[str] = ()
-    """``spec.inputs``."""
+    """The paths and patterns of ``spec.inputs``."""
     data: Sequence[str] = ()
     """The paths of all data that the job declares."""
     root: str = ""
@@ -72,7 +72,7 @@ class Workspace:
         os.chdir(copy.folder)
         moved = {folder: self.in_copy(copy, folder) for folder in sys.path if folder}
         sys.path[:] = [moved.get(folder, folder) for folder in sys.path]
-        # For scripts and workers, also if an editable install has put the folder on the import path.
+        # Scripts and workers must import from the copy too, even if an editable install names the user's folder.
         inherited = [os.path.join(self.home, folder) for folder in _folders(os.environ.get("PYTHONPATH", ""))]
         if first := [new for old, new in moved.items() if new != old]:
             os.environ["PYTHONPATH"] = os.pathsep.join([*first, *inherited])

@@ -236,7 +236,7 @@ class HubJob:
         if state is self.state:
             return job
         job = replace(job, state=state, changed_at=now, held=frozenset(), aggregator=None)
-        if self.has_ended and not job.has_ended:  # the sites decide anew on a job that goes on
+        if self.has_ended and not job.has_ended:  # the sites decide anew on a job that is continued
             job = replace(job, decisions={})
         # Reports arrive before the job's end is announced. If that comes late, the hub pauses the job in between.
         pauses_before_end = state is JobState.PAUSED and not self.has_ended

@@ -43,7 +43,7 @@ class Enrolment:
     max_jobs: int | None = None
     last_contact: datetime | None = None
     protocol: int = PROTOCOL_VERSION
-    """That of its agent's last poll. An agent with another one cannot poll, so this is the hub's only sign of it."""
+    """The protocol of the agent's last poll. The hub learns of a mismatch only here, since such an agent is refused."""
 
     @property
     def mismatch(self) -> str | None:

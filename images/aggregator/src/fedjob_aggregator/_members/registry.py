@@ -212,7 +212,7 @@ class Registrations:
     async def register(
         self, request: RegisterRequest, *, peer: str, shown: str | None = None, mismatch: str | None = None
     ) -> RegisteredAnswer:
-        """Register a client durably; arguments as for `accept`, and the refusal of its protocol, if any.
+        """Register a client durably. It takes the arguments of `accept`, and any refusal of the client's protocol.
 
         Raises:
             Refusal: As `accept`; ``storage-full``: it could not be stored.

@@ -33,7 +33,7 @@ def check_script(
 ) -> dict[str, Any]:
     """Return the verdicts for the trial's results, after round 1 has changed ``base`` by ``delta``.
 
-    Under ``constants`` are the tensors for which `check_buffers` is worth a second client.
+    ``constants`` has the tensors that `check_buffers` should compare with those of a second client.
 
     Raises:
         SettingsError: The script never changes the model, ignores it, or has undeclared state.
@@ -55,7 +55,7 @@ def check_script(
 
 
 def check_buffers(config: ClientConfig, base: Params, training: TrainingConfig) -> None:
-    """Train round 1 at a second client; raise `ScriptFaultError` if its constants are others than ``base`` has."""
+    """Train round 1 at a second client; raise `ScriptFaultError` if its constants differ from those of ``base``."""
     print(f"buffers: training {config.name}, to see whether it creates the same constants", flush=True)  # noqa: T201 - the output of the command
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         job = JobLoader(config, trial_settings(Path(folder))).load(config)

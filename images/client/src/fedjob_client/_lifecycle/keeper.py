@@ -94,7 +94,7 @@ class StateSummary:
     since: int | None = None
     """The round in which it began; ``None`` without state, or if the job must not learn of it."""
     rounds: tuple[int, int] = (0, 0)
-    """The last training that had changed it before the step, and after it."""
+    """The last round whose training has changed the state, as of the step's start and as of its end."""
     names: tuple[str, ...] = ()
     """The attributes that are kept, or the keys of the ``state_dict``."""
 

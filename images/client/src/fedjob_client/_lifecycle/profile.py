@@ -63,9 +63,9 @@ class TrainerProfile:
         self._warned: set[str] = set()
 
     def watched_modules(self, round_number: int, index: int) -> Iterable[ModuleType]:
-        """Return the modules whose globals to watch in a training. The first of a process may just fill caches.
+        """Return the modules whose globals to watch in a training. A process's first training may just fill caches.
 
-        So only its second is watched; or its first in round 2, since a process may serve a single round.
+        So the second is watched. The first is watched only in round 2, since a process may serve a single round.
         """
         trainings = self.watched_trainings
         training = (round_number, index)

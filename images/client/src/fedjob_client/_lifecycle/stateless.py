@@ -1,4 +1,4 @@
-"""Hold a trainer to a declaration that it keeps nothing between rounds: ``stateless``, or no volume for its state.
+"""Check that a trainer keeps nothing between rounds if it is ``stateless``, or has no volume for its state.
 
 The hosts of a stateless group train each other's clients, so whatever one step left would be missing in the next. The
 client's `StateKeeper` looks for a state after each step, as for any trainer, and then fails instead of storing it.

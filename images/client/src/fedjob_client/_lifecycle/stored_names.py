@@ -29,7 +29,7 @@ _MOVED_PACKAGES: Final[Mapping[str, str]] = {
     "fedjob_client.torch": "fedjob_client.torch._",
     "fedjob_protocol.tables": "fedjob_protocol._tables.",
 }
-"""For the other modules of these packages: what stands before their names."""
+"""The prefix of the names of the other modules in each of these packages."""
 
 
 def current_module(stored: str) -> str:

@@ -24,7 +24,7 @@ class PodSettings(Message):
     image: str
     """The image for jobs that name none."""
     fake_gpu_image: str | None = None
-    """That for jobs with ``gpus`` and ``device: CPU``; by default `image`."""
+    """The image of jobs with ``gpus`` and ``device: CPU``; by default `image`."""
     images: tuple[str, ...] = ()
     """The images that jobs may name: a repository, one digest of it, or a prefix that ends with ``/``."""
     max_gpus: int = Field(default=0, ge=0)

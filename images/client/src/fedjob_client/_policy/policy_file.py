@@ -42,7 +42,7 @@ _NEVER_BLANK: Final = {
     2: {"metrics", "epochsPerRound", "stepsPerRound", "jobs"},
     3: {"group", "groupPattern", "split"},
 }
-"""By their depth, the keys whose forgotten value would drop a protection."""
+"""The keys at each depth that would drop a protection if their value were left blank."""
 
 
 class PolicyLoader(BoundedLoader):

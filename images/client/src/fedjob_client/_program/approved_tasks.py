@@ -59,7 +59,7 @@ def _round_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     assert task.config is not None
     analysis = mandate.analysis
     config = mandate.config
-    job_seed = task.config.job_seed if analysis.init_from else config.seed  # the former depends on round 0
+    job_seed = task.config.job_seed if analysis.init_from else config.seed  # initFrom changes the seed
     seed = training_seed(seed=job_seed, round_number=task.round, index=config.index)
     if task.seeds != {config.index: seed}:
         yield "the seeds do not follow from the job's"

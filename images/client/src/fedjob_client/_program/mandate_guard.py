@@ -86,7 +86,7 @@ class MandateGuard:
             write_files(code_files(self._mandate.folder, digest), folder)
             os.chdir(folder)  # as in a pod, the code finds its other files there
             self._code_folder = str(folder)
-        config = enter_workspace(config)  # the agent gives one to a job that runs the site's own code
+        config = enter_workspace(config)  # a job that runs the site's own code has a workspace
         return config.model_copy(update={"trainer_path": self._code_folder})
 
     def watch(self, loaded: Loaded) -> None:

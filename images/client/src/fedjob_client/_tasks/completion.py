@@ -32,7 +32,7 @@ def completion(
         narrow: The names of the tensors that are sent in 16 or 8 bits.
         meaning: The signature of the client's classes and frozen weights, which the aggregator compares.
     """
-    state = job.keeper.summary()  # of what the trainer keeps between rounds
+    state = job.keeper.summary()
     provenance = job.provenance
     privacy = job.config.privacy
     unread_data_settings = unread_data(job.config.data, job.context.data)

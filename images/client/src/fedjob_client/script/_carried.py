@@ -25,7 +25,7 @@ class Carried:
     Args:
         module: The model.
         keep: The script's ``keep``.
-        census: All that exists before the loop.
+        census: The objects that the script has created before its loop.
     """
 
     def __init__(self, module: Any, keep: Sequence[Any], census: Census) -> None:
@@ -80,7 +80,7 @@ class Carried:
             self.notes = state["notes"]
             for parameter, requires_grad in zip(parameters, state["requires_grad"], strict=True):
                 parameter.requires_grad_(requires_grad)
-            for optimizer, groups in zip(self._optimizers, state["groups"], strict=False):  # 0.5 lacks unlisted ones
+            for optimizer, groups in zip(self._optimizers, state["groups"], strict=False):  # a state may have fewer
                 _regroup(optimizer, groups, parameters)
         for module in self._modules:
             _set_modes(module, modes)

@@ -164,7 +164,7 @@ class ModuleModel:
     @contextmanager
     def training(self, params: Params, config: WatchedConfig, room: Room) -> Iterator[Finish]:
         """Load the job's model, and let the script's optimizers add FedProx's term or Scaffold's correction."""
-        if self._lacks_tokens:  # not at the start, so that the script can still export a model
+        if self._lacks_tokens:  # a check at the start would keep the script from exporting a model
             raise ScriptFaultError(
                 "the adapter would lack the embeddings of tokens that the script has added; train them with PEFT's "
                 "modules_to_save or trainable_token_indices, or name them in also_shared"
@@ -174,7 +174,7 @@ class ModuleModel:
         shared_names = {entry.name for entry in self._entries if entry.fate is roles.Fate.SHARED}
         shared = {name: value for name, value in tensors.items() if name in shared_names}
         needs_term = bool(config.proximal_mu)
-        factor = object.__getattribute__(config, "rate_factor")  # without counting as read
+        factor = object.__getattribute__(config, "rate_factor")  # this must not count as the script's read
 
         def finish() -> Change:
             if needs_term and not term.was_added:

@@ -26,7 +26,7 @@ _log = logging.getLogger(__name__)
 
 
 class Pace(NamedTuple):
-    """How a pass steps a schedule."""
+    """The calls by which a pass steps a schedule."""
 
     steps: int = 0
     """The calls of ``step()``."""
@@ -103,7 +103,7 @@ class Schedules:
         self._round: int | None = 0
         """The last round that this client has trained; ``None`` if its state does not tell."""
         self.paces: list[Pace] | None = None
-        """Those of that round, for each schedule that the script steps itself."""
+        """The pace in that round of each schedule that the script steps itself."""
 
     def state_dict(self) -> dict[str, Any]:
         """Return the state, as plain data."""

@@ -155,7 +155,8 @@ class _Session:
             meter = PipedMeter(descriptor=launch().step_pipe)
             config = TrainConfig.model_construct(**request.training, on_epoch=meter.on_epoch)
             yield from self._rehearsal(request, config)
-            if is_new and launch().has_origin and not privacy_source():  # or it would repeat that job's batches
+            # With its own seeds, the script would repeat the batches of the job that has made the initial model.
+            if is_new and launch().has_origin and not privacy_source():
                 self._kept.reseed(config.job_seed)
             result = yield from self._training(request, config)
             is_first = is_new and not self._has_trained

@@ -48,7 +48,7 @@ class _CheckedLoader:
         return self._compared_with_sampler() if _has_known_sizes(self._loader) else self._compared_with_labels()
 
     def _compared_with_sampler(self) -> Iterator[Any]:
-        drawn_rows = self._loader.batch_sampler  # a list for the rest of a pass
+        drawn_rows = self._loader.batch_sampler  # it is a list if the round continues a pass
         left = sum(map(len, drawn_rows)) if isinstance(drawn_rows, list) else len(self._loader.sampler)
         for batch in self._loader:
             drawn = min(left, self._loader.batch_size)

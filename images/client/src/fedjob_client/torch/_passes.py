@@ -71,10 +71,10 @@ class Passes:
         is_plain = getattr(type(loader), "__iter__", None) is DataLoader.__iter__
         rest: Iterable[Any]
         if is_plain and loader.batch_sampler is not None and not isinstance(loader.dataset, IterableDataset):
-            rest = copy.copy(loader)  # without loading the earlier batches
-            torch.empty((), dtype=torch.int64).random_(generator=loader.generator)  # as the loader does first
+            rest = copy.copy(loader)  # a copy can skip the earlier batches without loading them
+            torch.empty((), dtype=torch.int64).random_(generator=loader.generator)  # the loader draws this first
             vars(rest)["batch_sampler"] = list(islice(loader.batch_sampler, done, None))  # it refuses an assignment
-            _seed_generators(loader, config.seed + epoch)  # for its workers
+            _seed_generators(loader, config.seed + epoch)  # the loader's workers take their seeds from these
         else:
             batches = islice(loader, done, None)
             rest = chain(list(islice(batches, 1)), batches)  # the first batch makes it draw its order

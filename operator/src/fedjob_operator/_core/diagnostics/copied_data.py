@@ -11,7 +11,7 @@ def compare_rows(context: Context) -> Step | None:
     """Fail a job whose clients have reported the same digest of their rows."""
     owners: dict[str, int] = {}
     for index, pod in context.pods.clients.items():
-        info = context.seen.infos.get(pod.incarnation) if index == pod.index else None  # a host tells of its first
+        info = context.seen.infos.get(pod.incarnation) if index == pod.index else None  # a host counts once
         first = owners.setdefault(info.rows_digest, index) if info and info.rows_digest else index
         if first != index and not _may_divide_itself(context, first, index):
             names = " and ".join(site_name(context.job, client) for client in sorted((first, index)))

@@ -26,7 +26,7 @@ _MAX_FIELDS: Final = 5
 def with_spec_record(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the next status with the spec that is in effect. The write that accepts the job is the first with it."""
     is_on_cluster = context.platform.has_containers
-    has_new_record = status.accepted_spec != context.status.accepted_spec  # from a volume that the job continues
+    has_new_record = status.accepted_spec != context.status.accepted_spec  # a continued volume supplies one
     if not is_on_cluster or has_new_record or not _is_spec_fixed(context, status):
         return status
     record = spec_record(context.spec)

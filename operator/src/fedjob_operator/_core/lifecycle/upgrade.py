@@ -55,7 +55,7 @@ def follow_upgrade(context: Context) -> Step | None:
 
 def _restarted(context: Context, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status of an unfinished job that has just got its new images."""
-    if refusal := why_refused(context.job):  # failed, since only a finished job serves its models without training
+    if refusal := why_refused(context.job):  # the job fails, so that it serves its models without training
         return failed(context, status, Reason.INVALID_SPEC, refusal).status
     if is_suspended(status):
         return status
@@ -126,7 +126,7 @@ def _is_sealed(status: FederatedJobStatus) -> bool:
 
 
 def _may_lose_state(job: FederatedJob) -> bool:
-    """Return whether a pod may have the only copy of a client's state. Who suspends a job gives that up."""
+    """Return whether a pod may have the only copy of a client's state. Suspending the job loses that copy."""
     spec = job.spec
     status = job.status
     if spec.suspend or not has_opened_round_1(status):

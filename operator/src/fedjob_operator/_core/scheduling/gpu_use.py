@@ -38,7 +38,7 @@ def with_gpu_failures(context: Context) -> Context:
     if known and status.released_at and known.last_transition_time < status.released_at:  # the job has begun anew
         status = _without_condition(status)
     if failures := _failed_pods(context):
-        status = status if known else _without_condition(status)  # or it would keep the time of idle GPUs
+        status = status if known else _without_condition(status)  # this resets the condition's time
         needs_suspension = context.platform.has_containers and has_opened_round_1(status)
         remedy = _REMEDY.format("suspend the job, and set" if needs_suspension else "set")
         message = shortened(list(failures.values()), 3, "; ")[: MAX_MESSAGE - len(remedy)] + remedy
@@ -50,7 +50,7 @@ def with_gpu_failures(context: Context) -> Context:
 
 
 def fail_without_gpus(context: Context) -> Step | None:
-    """Return the step that fails a job whose pods have kept ending on the CPU; ``None`` if it may go on."""
+    """Return the step that fails a job whose pods have kept ending on the CPU; ``None`` if it may continue."""
     status = context.status
     known = _gpu_failure(status)
     if known is None:
@@ -104,7 +104,8 @@ def _failed_pods(context: Context) -> dict[PodSlot, str]:
 
 def _has_ended_on_cpu(pod: PodView) -> bool:
     end = pod.exit if pod.phase is PodPhase.EXITED else None
-    return end is not None and end.reason is Reason.GPU_UNAVAILABLE and not end.is_disruption  # a node's refusal
+    # A disruption with this reason means that the node has refused the pod.
+    return end is not None and end.reason is Reason.GPU_UNAVAILABLE and not end.is_disruption
 
 
 def device_rechecks(context: Context) -> list[FetchInfo]:

@@ -131,7 +131,7 @@ class Progress:
 
     @cached_property
     def _outdated(self) -> dict[str, tuple[ModelRun, str]]:
-        """The models whose census is of an earlier release, each with the name of that memory."""
+        """Return the models whose census is of an earlier release, each with the name of that memory."""
         names = {model: self._prefix(model) + CENSUS for model in self.selections}
         return {
             model: (self.run_of(model), name)

@@ -195,7 +195,7 @@ class CompetingSection(Section):
             return {}
         counts = self.view.memory(CAUSE_TABLE)
         own, other, at_risk = (counts[name] for name in (cause.own, cause.other, "at-risk"))
-        # Otherwise the jackknife of survfit needs each patient's history, and not counts.
+        # Otherwise the jackknife of survfit needs each patient's history instead of counts.
         has_errors = not self.view.formula.start and not self.view.has_related_times
         curves = []
         stated: list[ProbabilityAt] = []

@@ -130,7 +130,8 @@ class SurvivalSection(Section):
             yield "the curves keep only some of their points, but medians and tests use all; timeGrid gives fewer times"
         if self._model.weights:  # their errors allow for clusters, and there is no test
             return
-        knows_patients = formula.cluster.columns if formula.cluster else self.view.is_clustered  # not cluster(.site)
+        # cluster(.site) has no columns, and identifies no patients.
+        knows_patients = formula.cluster.columns if formula.cluster else self.view.is_clustered
         if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
         if self.view.has_related_times:

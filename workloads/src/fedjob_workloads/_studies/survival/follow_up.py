@@ -37,7 +37,7 @@ _FLAGS: Final = {
     "fine-grid": "whether the grid has too few events in a step for any curve",
 }
 _ALL_CURVES: Final = 2.0**20
-"""Before release 0.6.0, this value of ``small-group`` stood for ``fine-grid``. An interrupted round may be sealed."""
+"""The value of ``small-group`` that means ``fine-grid`` in the sealed rounds of releases before 0.6.0."""
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class FollowUp(Task):
         times = exact_times(frame, view.outcome.values(frame))
         # Only Surv(start, stop, event) can give a patient several intervals.
         has_start = view.formula.start is not None
-        has_ids = bool(cluster.columns) if cluster else frame.clusters is not None  # not cluster(.site)
+        has_ids = bool(cluster.columns) if cluster else frame.clusters is not None  # cluster(.site) has no columns
         # A row whose start and stop round to the same time has no length, and drops out with its event.
         loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
         withholds_curves = withheld.CURVES in frame.consent.withheld

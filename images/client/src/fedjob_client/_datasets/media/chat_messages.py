@@ -30,7 +30,7 @@ class NoExampleError(DataError):
     def __init__(self, message: str, detail: str = "") -> None:
         super().__init__(message)
         self.detail = detail
-        """An addition that stays at the site."""
+        """The end of the message, which may quote a cell and so stays at the site."""
 
 
 class PromptedChat(list[dict[str, Any]]):

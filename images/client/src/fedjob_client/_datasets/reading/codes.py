@@ -77,7 +77,7 @@ def refuse_lookalikes(grid: Grid, place: int, category: Column) -> None:
 
 
 def _meant_level(category: Column, rows: Sequence[int], position: int) -> str | None:
-    """Return the spelling of the level that the one at a position seems to stand for."""
+    """Return the spelling of the level that was probably meant by the level at a position."""
     level = category.levels[position]
     bare = value_key(level.strip(_STRAY_MARKS))
     if bare != level and bare in category.levels:

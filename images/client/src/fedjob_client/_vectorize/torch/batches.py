@@ -36,7 +36,7 @@ def is_indexed(loader: Any) -> bool:
 def indexed_epoch(loader: Any) -> Iterator[Any]:
     """Yield the batches of an indexed loader as copies, and draw the random numbers that iterating it would."""
     _WORKERS_SEED.random_(generator=loader.generator)
-    rest = loader.batch_sampler  # a list for the rest of a pass
+    rest = loader.batch_sampler  # it is a list if the round continues a pass
     order = torch.tensor([*chain(*rest)], device="cpu") if isinstance(rest, list) else _order(loader.sampler)
     size = loader.batch_size
     tensors = loader.dataset.tensors

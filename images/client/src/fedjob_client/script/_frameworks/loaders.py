@@ -48,13 +48,13 @@ def replace_own_seeds(loader: Any, seed: int) -> None:
     for part in _parts(loader):
         if isinstance(part, DistributedSampler):
             part.seed = seed % 2**32
-        elif type(part).__name__ == "SeedableRandomSampler":  # of accelerate
+        elif type(part).__name__ == "SeedableRandomSampler":  # this class belongs to accelerate
             part.initial_seed = seed % 2**32
 
 
 def continue_epoch(loader: Any, seed: int, done: int) -> None:
     """Make a loader's next pass leave out the first batches of the order that follows from a seed."""
-    base = getattr(loader, "base_dataloader", loader)  # within the loader of accelerate
+    base = getattr(loader, "base_dataloader", loader)  # accelerate wraps the loader
     if not isinstance(base, DataLoader) or isinstance(base.dataset, IterableDataset) or len(base) != len(loader):
         raise _MisuseError(
             "training.localSteps ends a round within an epoch, but the loader cannot continue there, so rounds would "

@@ -40,7 +40,7 @@ class Position:
     step: int = 0
     """Finished steps of the current pass."""
     seed: int = 0
-    """The seed of its order."""
+    """The seed of the current pass's order."""
     round: int | None = 0
     """The last round that the client has begun; ``None`` if its state does not tell."""
     missed: int = 0

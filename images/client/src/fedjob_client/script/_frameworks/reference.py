@@ -71,7 +71,7 @@ class Reference:
             vars(sys.modules[module])["use_adapter"] = lambda *_, **__: self._swapped_in()
 
     def state_dict(self) -> dict[str, Any]:
-        """Return the values, once it has them."""
+        """Return the initial values, or nothing before they are set."""
         return {name: value.detach() for name, value in self._values.items()} if self._is_set else {}
 
     def load_state_dict(self, state: dict[str, Any]) -> None:

@@ -71,7 +71,8 @@ class _TransformersProgress:
         }
 
     def load_state_dict(self, state: dict[str, Any]) -> None:
-        vars(self._position).update(state.get("position") or vars(Position(epoch=state["epoch"], round=None)))  # of 0.5
+        # A state that release 0.5 has stored has only the epoch.
+        vars(self._position).update(state.get("position") or vars(Position(epoch=state["epoch"], round=None)))
         vars(self._trainer.state).update(state["counters"])
         for callback, attributes in zip(self._callbacks(), state["callbacks"], strict=True):
             vars(callback).update(attributes)

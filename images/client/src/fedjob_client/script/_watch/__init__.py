@@ -1,4 +1,4 @@
-"""Stop a script that trains or evaluates something else than the job's model, by watching it run.
+"""Stop a script that trains or evaluates something other than the job's model, by watching it run.
 
 Each finding is a `ScriptFaultError`, which ends the job. The watchers change no result,
 and copy no model: they compare *samples*, a few hundred values of a tensor.

@@ -24,7 +24,7 @@ OVERWRITING: Final = ("copy_.", "_foreach_copy_.", "fill_.", "zero_.")
 
 
 class CopyWatch:
-    """Knows the copies of the job's ``tensors``, except those in the script's ``independent``."""
+    """The copies of the job's ``tensors``, except those in the script's ``independent``."""
 
     def __init__(self, tensors: Mapping[str, Any], census: Census, independent: Iterable[Any]) -> None:
         declared = tree_leaves(
@@ -44,7 +44,7 @@ class CopyWatch:
         for reference, name, own in self._copies:
             item = reference()
             if item is not None and not np.array_equal(own, sample(tensors[name])):
-                stale[memory_of(item)] = name, item.untyped_storage()  # which no other tensor can get meanwhile
+                stale[memory_of(item)] = name, item.untyped_storage()  # holding it prevents reuse
         return _Reads(stale) if stale else nullcontext()
 
 

@@ -54,7 +54,7 @@ class PassWatch:
         """Watch one pass. ``tensors`` have just been loaded from ``params``, and ``notes`` last until the next.
 
         Raises:
-            ScriptFaultError: The pass has trained something else than the job's model.
+            ScriptFaultError: The pass has trained something other than the job's model.
         """
         outside = [item for reference in self._outside if (item := reference()) is not None and item.requires_grad]
         outside_before = [sample(item) for item in outside]
