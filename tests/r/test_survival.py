@@ -105,13 +105,18 @@ def test_a_study_has_the_figures_of_r(seed, references):
             assert_same_estimate(ours.within_sites, within)
 
     tests = [(each.statistic, each.degrees_of_freedom, each.p) for each in survival.proportional_hazards]
+    curves = survival.curves
+    points = np.array([[*dict(point).values()] for curve in curves for point in curve.points], dtype=float)
+    medians = [(curve.events, curve.median, curve.median_low, curve.median_high) for curve in curves]
+    if "cluster" in case["formula"]:  # a family's rows are at risk together
+        assert (tests, survival.log_rank) == ([], None)
+        assert np.isnan(points[:, 2:5]).all()
+        assert_close(points[:, [0, 1, 5, 6]], np.array(r["points"], dtype=float)[:, [0, 1, 5, 6]])
+        assert_close(medians, [(events, median, None, None) for events, median, *_ in r["medians"]])
+        return
     if r["zph"] and not any(each.adjusted.reason == SEPARATED for each in regression.coefficients):
         assert_close(tests, r["zph"])
-
-    curves = survival.curves
-    assert_close([[*dict(point).values()] for curve in curves for point in curve.points], r["points"])
-    assert_close([(curve.events, curve.median, curve.median_low, curve.median_high) for curve in curves], r["medians"])
-    if "cluster" in case["formula"] and "came" not in case["formula"]:  # a family's rows are at risk together
-        assert survival.log_rank is None
-    elif r["log_rank"] is not None:
+    assert_close(points, r["points"])
+    assert_close(medians, r["medians"])
+    if r["log_rank"] is not None:
         assert_close(survival.log_rank.statistic, r["log_rank"])

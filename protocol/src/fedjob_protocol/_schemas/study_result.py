@@ -152,7 +152,7 @@ class SurvivalPoint(Answer):
     time: float
     survival: float
     standard_error: float | None = None
-    """Greenwood's, or a robust one if the rows have weights."""
+    """Greenwood's, or a robust one if the rows have weights. Clustered rows without weights have none."""
     low: float | None = None
     high: float | None = None
     at_risk: int

@@ -35,6 +35,7 @@ _NUMBER: Final = re.compile(
     r"(?ai)[-+]?(0x_*[0-9a-f][0-9a-f_]*|0b_*[01][01_]*|0o_*[0-7][0-7_]*"
     r"|([0-9][0-9_]*\.?|\.[0-9])[0-9_]*(e[-+]?[0-9][0-9_]*)?|\.inf|\.nan)"
 )
+_LOSES_ZERO: Final = re.compile(r"[0-9]+\.[0-9]*[1-9]0+")
 _TAB: Final = "found character '\\t' that cannot start any token"
 
 
@@ -78,6 +79,9 @@ class BoundedLoader(yaml.SafeLoader):
         else:
             if event.tag is not None and not self.allows_tags:
                 fail_at(event, f"tags such as {event.tag} are not supported")
+            is_plain_key = isinstance(event, yaml.ScalarEvent) and not event.style and parent and index is None
+            if is_plain_key and _LOSES_ZERO.fullmatch(event.value):  # the diagnoses 250.10 and 250.1 differ
+                fail_at(event, f"the key {event.value} would be read as {event.value.rstrip('0')}; put it in quotes")
             self.anchors.pop(event.anchor, None)  # kubectl accepts a second anchor of the same name
             node = super().compose_node(parent, index)
             self._size += 1 + len(node.value)

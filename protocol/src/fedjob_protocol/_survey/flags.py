@@ -11,6 +11,7 @@ The flags of a column, besides the values of `Sign`, which a site finds in its r
 - ``coding``: its numbers seem to be codes, such as 1 and 2.
 - ``lacks``, ``complete``: it lacks a level that is frequent elsewhere, or may have all.
 - ``spelling``: it lacks a level, and has one that no other site has.
+- ``half``, ``short``: it has one half of the levels; it shares none, and abbreviates those of the others.
 
 A server may invent the totals. So a flag depends only on the summary that the site would tell in a plain survey, and
 no totals make a function here fail: the server would see which site has failed.
@@ -35,7 +36,7 @@ from fedjob_protocol._tables.summary import MIN_CELL, ColumnSummary, Kind, Outco
 THIS_SITE: Final = "this site"
 COLUMN_FLAGS: Final = ("sparse", "constant", "varies", "meant", "coding", Sign.MISSING_CODE)
 NUMBER_FLAGS: Final = (*COLUMN_FLAGS, "far", "nearly_far", Sign.PER_UNIT)
-CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete")
+CATEGORY_FLAGS: Final = (*COLUMN_FLAGS, "spelling", "lacks", "complete", "half", "short")
 NEARLY_FAR: Final = 0.7
 """Sites with the same mistake pull the totals towards each other. So two sites at this share of a limit count too."""
 BUCKETS: Final = 256
@@ -101,6 +102,7 @@ def site_flags(summary: SiteSummary, pooled: Sequence[PooledColumn]) -> tuple[di
         name = repr(part.name)
         distance_warnings = dict(_distance_flags(part, total))
         flags = dict.fromkeys([*rules.column_flags(summary, part, total), *distance_warnings], 1)
+        flags |= dict.fromkeys(_word_flags(part, total.rows), 1)
         if part.key in meant:
             flags["meant"] = 1
         if part.coding in CODINGS:
@@ -152,6 +154,20 @@ def _silent_flags(summary: SiteSummary) -> Iterator[str]:
         yield "no_events"
     for key in negative_labels:
         yield f"negative/{_bucket(key)}"
+
+
+def _word_flags(part: ColumnSummary, pooled: Mapping[str, int]) -> Iterator[str]:
+    """Yield the signs that this site has its own words for the levels that it lacks."""
+    own = {level.key: level.rows for level in part.levels}
+    others = pooled.keys() - own.keys()
+    has_words = any(map(str.isalpha, "".join(pooled)))
+    has_few_levels = 1 < len(own) <= min(len(others), rules.FEW_LEVELS)
+    if rules.has_sign(part, Sign.VALID_LEVELS) or not has_words or not has_few_levels:
+        return
+    if len(others) == len(own) and not part.has_rare:
+        yield "half"
+    if all(rows == pooled.get(short) and any(key.startswith(short) for key in others) for short, rows in own.items()):
+        yield "short"
 
 
 def _distance_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[tuple[str, str]]:
@@ -260,7 +276,12 @@ def _judge_differences(findings: Findings, name: str, total: PooledColumn, raise
     if line := _warnings.other_codes(name, dict.fromkeys(codings, "one or more sites")):
         findings.errors.append(line)
         return
+    values = _describe_levels(total, SOME_SITE)
+    # Sites may have their own wards. But if three or more divide the levels in halves, two of them agree.
+    if "short" in raised or 2 < raised.get("half", 0) == raised.get("varies"):
+        findings.errors.append(_warnings.other_words(name, values))
+        return
     if "far" in raised or raised.get("nearly_far", 0) > 1:
         findings.warnings.append(_warnings.far(SOME_SITE, name))
     sites = dict.fromkeys(raised, SOME_SITE)
-    findings.warnings += _warnings.differences(name, _describe_levels(total, SOME_SITE), sites, raised.get("lacks", 0))
+    findings.warnings += _warnings.differences(name, values, sites, raised.get("lacks", 0))

@@ -149,3 +149,30 @@ def test_check_shows_the_columns_of_a_job_with_secure_sums(tmp_path):
     text = "\n".join(disclosures(SitePolicy(statistics={}), config_of(tmp_path / "own.csv", table)))
     assert f"Mass: mean {table['Mass'].mean():.4g} and standard deviation {table['Mass'].std(ddof=1):.4g}" in text
     assert re.search(r"arm: 'a' in \d+ rows, 'b' in \d+ rows, 0 missing \(category\)", text)
+
+
+@pytest.mark.parametrize(
+    ("words", "rule", "is_refused"),
+    [
+        (["L R", "L R", "links rechts"], {}, True),
+        (["gauche droite", "gauche droite", "links rechts"], {}, True),
+        (["gauche droite", "gauche droite", "links rechts", "links rechts"], {}, True),
+        (["L R", "left right", "gauche droite"], {}, True),
+        (["L R", "L R", "left right"], {"valid": ["L", "R", "left", "right"]}, False),
+        (["oak elm", "ash fir", "yew box"], {}, False),
+        (["oak elm", "ash fir", "oak elm ash fir"], {}, False),
+    ],
+)
+def test_masks_hide_no_site_with_its_own_words(tmp_path, words, rule, is_refused):
+    privacy = {"secureAggregation": {}, "columns": [{"name": "side", "categories": sorted({*" ".join(words).split()})}]}
+    sites = []
+    for at, own in enumerate(words):
+        path = write_table(tmp_path / f"{at}.csv", {"side": np.resize(own.split(), 80), "ill": np.arange(80) % 3 // 2})
+        data = {"name": "table", "path": str(path), "parameters": LABELS["logistic"] | {"recode": {"side": rule}}}
+        sites.append(site_of(a_config(model={"name": "logistic"}, data=data, privacy=privacy)))
+    survey, preparation = result_of(
+        SurveyStatistic(model="logistic"), Inquiry(question=Question(), is_masked=True), sites
+    )
+    question = Comparison().question_after(survey, preparation)
+    errors = result_of(Comparison(), Inquiry(question=question, is_masked=True), sites).errors
+    assert ["'side'" in error and "under valid" in error for error in errors] == [True] * is_refused

@@ -5,6 +5,7 @@ import pandas as pd
 import pytest
 import statsmodels.api as sm
 import statsmodels.formula.api as smf
+from scipy import stats
 
 from fedjob_client.errors import DataError
 from fedjob_client.testing import simulate
@@ -163,3 +164,13 @@ def test_a_study_of_an_earlier_release_begins_again_only_for_other_errors(
     result = studied(table, **settings)
     assert (result, result.regression.errors) == (expected, errors)
     assert len(censuses) == (1 + starts) * (1 + len(models))  # it is repeated once in any case
+
+
+@pytest.mark.parametrize("model", ["logistic", "negbin"])
+def test_few_clusters_are_judged_by_t_and_f(model):
+    table = trial().assign(ward=lambda rows: rows.index % 8)
+    outcome = "ill" if model == "logistic" else "visits"
+    result = studied(table, f"{outcome} ~ stage + cluster(ward)", model=model)
+    assert {effect.degrees_of_freedom for effect in effects(result).values()} == {7}
+    (test,) = result.regression.tests
+    assert (test.method, test.p) == ("F", pytest.approx(stats.f.sf(test.statistic, 2, 7)))

@@ -50,7 +50,7 @@ def test_a_model_within_sites_keeps_exact_times_beside_a_grid():
     result = studied(TABLE, "Surv(came, left, died) ~ age + strata(.site, grade)", time_grid=100)
     assert_age_as_in_statsmodels(result, TABLE, entry=TABLE.came, strata=TABLE.centre * 10 + TABLE.grade)
     assert "but not in the model" in said(result)
-    assert "left out with their events" in said(result)
+    assert "at risk only from the next one" in said(result)
     assert result.survival.curves[0].at_risk[0] == (TABLE.came == 0).sum()
 
 
@@ -113,11 +113,41 @@ def test_split_rows_keep_their_curve_unless_events_recur():
     assert not studied(recurring, "Surv(came, left, died) ~ cluster(.site)").survival.curves
 
 
-def test_clustered_times_have_no_rank_test():
-    table = TABLE.assign(household=TABLE.index // 4)
-    assert studied(table, "Surv(left, died) ~ arm", by="arm").survival.log_rank
-    result = studied(table, "Surv(left, died) ~ arm + cluster(household)", by="arm")
-    assert (len(result.survival.curves), result.survival.log_rank) == (2, None)
+@pytest.mark.parametrize(
+    ("formula", "parameters"),
+    [
+        ("Surv(left, died) ~ arm + cluster(household)", None),
+        ("Surv(left, died) ~ arm + cluster(.site)", None),
+        ("Surv(came, left, died) ~ arm + cluster(household)", None),
+        ("Surv(left, died) ~ arm", {"group": "household"}),
+    ],
+)
+def test_clustered_times_have_no_figure_that_needs_independent_rows(formula, parameters):
+    result = studied(TABLE.assign(household=TABLE.index // 4), formula, parameters=parameters, by="arm", times=[200])
+    survival = result.survival
+    assert (len(survival.curves), survival.log_rank, survival.proportional_hazards) == (2, None, ())
+    figures = [*result.survival_summary.stated, *(point for curve in survival.curves for point in curve.points)]
+    assert {(each.standard_error, each.low, each.high) for each in figures} == {(None, None, None)}
+    assert {(curve.median_low, curve.median_high) for curve in survival.curves} == {(None, None)}
+
+
+def test_clusters_of_one_row_keep_their_intervals_and_tests():
+    plain = studied(TABLE, "Surv(left, died) ~ arm", by="arm").survival
+    assert plain.log_rank
+    assert studied(TABLE.assign(bed=TABLE.index), "Surv(left, died) ~ arm + cluster(bed)", by="arm").survival == plain
+
+
+def test_a_grid_may_drop_a_late_entry_but_not_the_event_of_a_patient_at_risk():
+    whole = TABLE.assign(patient=TABLE.index, came=0)
+    last = whole.assign(came=whole.left * 0.9)
+    split = pd.concat([whole.assign(left=last.came, died=0), last]).sort_index(kind="stable")
+    formula = "Surv(came, left, died) ~ age"
+    for table, term in [(split, " + cluster(patient)"), (split.drop(columns="patient"), "")]:
+        with pytest.raises(AlgorithmError, match="timeGrid would drop the events"):
+            studied(table, formula + term, time_grid=50)
+    within_sites = studied(split, f"{formula} + cluster(patient) + strata(.site)", time_grid=50)
+    assert (within_sites.survival.curves, "would drop the events" in said(within_sites)) == ((), True)
+    assert studied(last, f"{formula} + cluster(patient)", time_grid=50).survival.curves
 
 
 def test_too_many_times_refuse_only_a_model_across_sites(monkeypatch):

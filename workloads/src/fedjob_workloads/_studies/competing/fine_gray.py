@@ -27,12 +27,11 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimator, has_converged
 from fedjob_workloads._studies.rounds.task import Memory, Task, prefixed, within
-from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP, View
 from fedjob_workloads._studies.survival.causes import CENSORED, EVENT, causes_of
 from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.exits import EXITS, TOO_MANY_EXITS, ExitTimes, local_exits
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.likelihood import AcrossSites, WithinSites
 from fedjob_workloads._studies.survival.times import exact_times, is_stratified_by_site, local_strata
 

@@ -15,7 +15,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._schemas.study_result import HypothesisTest
 from fedjob_workloads._studies.effects.contrasts import Fitted
 from fedjob_workloads._studies.effects.treatment import Treatment
-from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
+from fedjob_workloads._studies.regression.hypothesis_tests import wald_test
 
 
 def interaction_test(
@@ -42,4 +42,5 @@ def _wald_test(name: str, fitted: Fitted, contrasts: Floats) -> HypothesisTest |
     if is_singular or any(map(fitted.obstacle, contrasts)):
         return None
     values = contrasts @ fitted.coefficients
-    return chi_squared_test(name, "Wald", float(values @ np.linalg.solve(covariance, values)), len(values))
+    statistic = float(values @ np.linalg.solve(covariance, values))
+    return wald_test(name, statistic, len(values), fitted.estimates.cluster_degrees)

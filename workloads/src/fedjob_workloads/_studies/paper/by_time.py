@@ -152,9 +152,16 @@ def missing_estimates(hazards: Sequence[HazardEffect], words: Wording) -> list[s
     return sentences
 
 
-def chi_squared_text(test: HypothesisTest) -> str:
+def statistic_text(test: HypothesisTest) -> str:
+    """Format the statistic of a test with its degrees of freedom, as in "F(2, 197) = 4.31"."""
+    symbol = "F" if test.method == "F" else "χ²"
+    degrees = [str(count) for count in (test.degrees_of_freedom, test.residual_degrees_of_freedom) if count]
+    return f"{symbol}({', '.join(degrees)}) = {test.statistic:.2f}"
+
+
+def outcome_of_test(test: HypothesisTest) -> str:
     """Format a test within a sentence."""
-    return f"χ²({test.degrees_of_freedom}) = {test.statistic:.2f}, {p_clause(test.p)}"
+    return f"{statistic_text(test)}, {p_clause(test.p)}"
 
 
 def time_text(time: float) -> str:

@@ -83,6 +83,11 @@ class Paper(Report):
         return labels_of(self.labels or {}, self.units or {})
 
     @property
+    def lacks_survival_errors(self) -> bool:
+        """True if the Kaplan-Meier curves have no intervals, as with clusters."""
+        return any(point.survival and point.standard_error is None for curve in self.survival for point in curve.points)
+
+    @property
     def crude_by_term(self) -> dict[str, Coefficient]:
         """The estimates from each term alone."""
         return {coefficient.term: coefficient for coefficient in self.crude or ()}

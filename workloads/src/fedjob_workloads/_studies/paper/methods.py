@@ -205,7 +205,8 @@ def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject,
         yield reworded["curves"]
     elif report.survival:
         comparison = ", and compared by the log-rank test" if report.log_rank else ""
-        yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method with Greenwood's variance{comparison}."
+        variance = "" if report.lacks_survival_errors else " with Greenwood's variance"
+        yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method{variance}{comparison}."
     if report.proportional_hazards:
         yield "Proportional hazards were checked by score tests of a linear change of each effect with time."
     if any(effects.test for effects in report.site_effects or ()):

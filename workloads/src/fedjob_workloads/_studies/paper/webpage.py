@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import Page
-from fedjob_protocol._schemas.study_result import HypothesisTest
+from fedjob_workloads._studies.paper.by_time import statistic_text
 from fedjob_workloads._studies.paper.chapters import chapters
 from fedjob_workloads._studies.paper.document import Paper
 
@@ -18,7 +18,7 @@ def study_page(report: Paper) -> Page:
         "report": report,
         "chapters": list(chapters(report)),
         "without_prefix": _without_prefix,
-        "statistic": _statistic_text,
+        "statistic": statistic_text,
     }
     return Page(templates(__package__).get_template("study.html"), values)
 
@@ -26,10 +26,3 @@ def study_page(report: Paper) -> Page:
 def _without_prefix(figures: Mapping[str, str], prefix: str) -> dict[str, str]:
     """Return the figures of one further model, by their names in its own report."""
     return {name.removeprefix(prefix): svg for name, svg in figures.items() if name.startswith(prefix)}
-
-
-def _statistic_text(test: HypothesisTest) -> str:
-    """Format the statistic of a test with its degrees of freedom, as in "F(2, 197) = 4.31"."""
-    symbol = "F" if test.method == "F" else "χ²"
-    degrees = [str(count) for count in (test.degrees_of_freedom, test.residual_degrees_of_freedom) if count]
-    return f"{symbol}({', '.join(degrees)}) = {test.statistic:.2f}"

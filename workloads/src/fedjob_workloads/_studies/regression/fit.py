@@ -33,6 +33,8 @@ from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
 
 NOT_CONVERGED: Final = f"the fit has not converged within {MAX_STEPS} steps"
+FEW_CLUSTERS: Final = 30
+"""With fewer, tests use t and F. Cameron and Miller, Journal of Human Resources 50, 2015, section 6, say 20 to 50."""
 
 
 class Likelihood(ABC):
@@ -100,13 +102,15 @@ class Estimates:
     """The number of parameters that are not aliased."""
     has_converged: bool = True
     degrees_of_freedom: int | None = None
-    """The residual degrees of freedom, if intervals use Student's t."""
+    """Those of the residuals, or of a few clusters, if intervals use Student's t."""
     residual_deviation: float | None = None
     site_deviation: float | None = None
     """The standard deviation of the random intercepts."""
     theta: Effect | None = None
     """The shape of a negative binomial distribution."""
     clusters: int | None = None
+    cluster_degrees: int | None = None
+    """The clusters less one, if they are few."""
 
     def effect(self, position: int) -> Effect:
         """Return the estimate of one parameter."""
@@ -237,6 +241,8 @@ class NewtonFit(Estimator):
             covariance = covariance @ memory["variance"] @ covariance
         elif dispersion is not None:
             covariance = covariance * dispersion
+        clusters = int(memory.get("clusters", 0))
+        cluster_degrees = clusters - 1 if 1 < clusters < min(FEW_CLUSTERS, self.rows) else None
         return Estimates(
             names=names,
             values=to_units @ memory.get("estimate", memory["at"]),
@@ -246,7 +252,8 @@ class NewtonFit(Estimator):
             deviance=deviance,
             rank=rank,
             has_converged=has_converged(memory),
-            degrees_of_freedom=residual_degrees,
+            degrees_of_freedom=cluster_degrees or residual_degrees,
+            cluster_degrees=cluster_degrees,
             residual_deviation=None if dispersion is None else math.sqrt(dispersion),
-            clusters=int(memory.get("clusters", 0)) or None,
+            clusters=clusters or None,
         )

@@ -31,3 +31,10 @@ def chi_squared_test(
     """Return the test of a statistic that has a chi-squared distribution under the null hypothesis."""
     p = chi_squared_tail(statistic, degrees)
     return HypothesisTest(name=name, method=method, statistic=statistic, degrees_of_freedom=degrees, p=p)
+
+
+def wald_test(name: str, statistic: float, degrees: int, cluster_degrees: int | None) -> HypothesisTest:
+    """Return Wald's test: by chi-squared, or by F if its covariance comes from a few clusters."""
+    if cluster_degrees:
+        return f_test(name, statistic / degrees, degrees, cluster_degrees)
+    return chi_squared_test(name, "Wald", statistic, degrees)

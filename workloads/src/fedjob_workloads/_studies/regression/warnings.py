@@ -16,10 +16,9 @@ from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_result import Coefficient, Regression, term_name
 from fedjob_protocol.strategies._diagnostics import SEPARATED, changes_much
+from fedjob_workloads._studies.regression.fit import FEW_CLUSTERS
 from fedjob_workloads._studies.rounds.view import View
 
-FEW_CLUSTERS: Final = 30
-"""Cameron and Miller, Journal of Human Resources 50, 2015, section 6, put the limit between 20 and 50."""
 PERFECT: Final = 1e-20
 """The share of the null deviance below which the residuals are only rounding."""
 
@@ -35,7 +34,7 @@ def regression_warnings(view: View, regression: Regression) -> Iterator[str]:
     else:
         yield from _confounding(view, regression)
     if regression.clusters and regression.clusters < FEW_CLUSTERS:
-        yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are likely too narrow"
+        yield f"there are fewer than {FEW_CLUSTERS} clusters, so the intervals are only approximate"
 
 
 def _missing_estimates(regression: Regression) -> Iterator[str]:

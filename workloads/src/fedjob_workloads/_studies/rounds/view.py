@@ -24,6 +24,8 @@ CENSUS: Final = "census"
 """The name of the census's memory."""
 DESIGN: Final = "design"
 """The name of the task that standardises the model's columns."""
+FOLLOW_UP: Final = "follow-up"
+"""The name of the task that summarises the times of a survival model."""
 
 
 class View:
@@ -86,11 +88,8 @@ class View:
 
     @property
     def has_related_times(self) -> bool:
-        """True if rows of one cluster within a site are at risk together, which a rank test does not allow for."""
-        cluster = self.formula.cluster
-        if self.is_outdated or self.formula.start is not None:
-            return False
-        return bool(self.counts["dependent"] or (cluster and cluster.columns))
+        """True if rows of one cluster are at risk together, which Greenwood's variance and score tests ignore."""
+        return bool(self.memory(FOLLOW_UP).get("overlaps"))
 
     def memory(self, task: str) -> Memory:
         """Return the memory of a task."""

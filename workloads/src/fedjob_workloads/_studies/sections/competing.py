@@ -29,13 +29,12 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator
 from fedjob_workloads._studies.rounds.task import Memory, Task
-from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.sections.survival import SurvivalSection
 from fedjob_workloads._studies.survival.causes import COMPETING, EVENT, competing_outcome
 from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.exits import EXITS, TOO_MANY_EXITS, Exits, ExitTimes
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import plain_time
 from fedjob_workloads._studies.survival.other_events import with_other_events
 from fedjob_workloads._studies.survival.room import fits_into_upload

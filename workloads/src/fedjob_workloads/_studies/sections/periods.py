@@ -18,7 +18,7 @@ from fedjob_protocol._schemas.study_terms import Effect, HypothesisTest
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
-from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
+from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, wald_test
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.sections.regression import RegressionSection
@@ -108,4 +108,4 @@ class PeriodsSection(Section):
         if variances[0] <= 1e-10 * variances[-1]:  # as with fewer clusters than differences
             return None
         statistic = float(differences @ np.linalg.solve(covariance, differences))
-        return chi_squared_test(label(self._term), "Wald", statistic, len(differences))
+        return wald_test(label(self._term), statistic, len(differences), estimates.cluster_degrees)

@@ -27,7 +27,7 @@ from fedjob_protocol._schemas.study_result import Coefficient, Effect, Hypothesi
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
-from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test
+from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, f_test, wald_test
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import regression_warnings
 from fedjob_workloads._studies.rounds.task import Task
@@ -309,4 +309,4 @@ class RegressionSection(Section):
         if smallest_eigenvalue < 1e-10:  # the matrix has no inverse, as with fewer clusters than columns
             return None
         statistic = float(z_values @ np.linalg.solve(correlation, z_values))
-        return chi_squared_test(label(term), "Wald", statistic, len(z_values))
+        return wald_test(label(term), statistic, len(z_values), main.cluster_degrees)

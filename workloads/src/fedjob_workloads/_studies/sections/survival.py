@@ -21,18 +21,17 @@ from fedjob_protocol._formula.terms import label
 from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
 from fedjob_protocol._schemas.study_survival_rules import varying_term
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.consent.rules import ALLOW, USE_GRID
+from fedjob_workloads._studies.consent.rules import ALLOW, STRATIFY, USE_GRID
 from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
 from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
-from fedjob_workloads._studies.rounds.task import DONE, Task
-from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
 from fedjob_workloads._studies.survival.cox import MAX_OVERFLOWS, CoxModel
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time, survival_curve
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
@@ -48,6 +47,7 @@ MAX_POINTS: Final = 2400
 """The most points of all curves together. At up to 170 bytes each, they take four fifths of the room for results."""
 CLEARLY_VIOLATED: Final = 0.01
 """The p that draws a warning: of all terms, or of one after Bonferroni's correction."""
+_LOST_EVENTS: Final = "timeGrid would drop the events of patients whose last row starts and stops within one step"
 
 
 class SurvivalSection(Section):
@@ -60,6 +60,8 @@ class SurvivalSection(Section):
         if self._any_site_reports("seems-to-recur") and not self.view.is_clustered:
             problem = "events seem to recur, which would make the intervals too narrow"
             raise UnsettledError(f"{problem}; add cluster() of the patient's id to the formula")
+        if self._any_site_reports("loses-events") and not is_stratified_by_site(self.view.formula):
+            raise UnsettledError(f"{_LOST_EVENTS}; use a finer grid or exact times, or {STRATIFY}")
         overflows = self.view.memory(MAIN).get(OVERFLOWS, 0)
         if overflows >= MAX_OVERFLOWS:
             problem = "the hazard ratios grow without limit: the terms predict the order of the events (separation)"
@@ -84,9 +86,6 @@ class SurvivalSection(Section):
     def warnings(self) -> Iterator[str]:
         if self.view.formula.time is None:
             return
-        if self._any_site_reports("loses-events") and self.view.is_done(EVENT_TIMES):
-            problem = "rows that start and stop within one step of timeGrid are left out with their events"
-            yield f"{problem}, which is a bias if a patient has several rows; use a finer grid, or exact times"
         if names := self._non_proportional_terms():
             problem = f"the hazards are not proportional for {shortened(names, 4)}"
             remedy = f"move a category whose effect you do not need into strata(), or {SEPARATE_PERIODS}"
@@ -106,11 +105,13 @@ class SurvivalSection(Section):
             is_exact = is_stratified_by_site(formula)
             where = "in the curves, but not in the model" if is_exact else "in the model, its tests and the curves"
             yield f"times are rounded up to multiples of {grid:.15g} (timeGrid) {where}"
+            if formula.start:
+                yield "a patient who enters within a step of timeGrid is at risk only from the next one"
         if untested := [name for name, test in self._proportionality_tests if not test]:
             reason = "that needs an estimate, and events at enough different times"
             yield f"proportional hazards are not tested for {shortened(untested, 6)}: {reason}"
-        if self.view.is_clustered and self._proportionality_tests:
-            yield "as in R, the test of proportional hazards ignores the clusters"
+        if self._has_related_events and formula.terms:
+            yield "proportional hazards are not tested, since the test ignores clusters; periods gives a robust test"
         if self._curves:
             yield from self._curve_notes()
         elif not self.view.parameters.competing:
@@ -135,7 +136,7 @@ class SurvivalSection(Section):
         if formula.start and not knows_patients:
             yield "the curves assume that no patient has several events; if events recur, add cluster(id)"
         if self.view.has_related_times:
-            yield "the curves' intervals ignore the clusters, and there is no log-rank test; use the model's test"
+            yield "with clusters, the curves have no intervals, and there is no log-rank test; use the model's test"
             return
         if formula.strata and self._log_rank:
             has_both = self.view.is_done(STRATIFIED_LOG_RANK)
@@ -161,6 +162,10 @@ class SurvivalSection(Section):
         return bool(self.view.memory(FOLLOW_UP).get(name))
 
     @property
+    def _has_related_events(self) -> bool:
+        return self.view.has_related_times or (self._any_site_reports("recurs") and not self.view.is_outdated)
+
+    @property
     def _has_small_group(self) -> bool:
         return self._any_site_reports("small-group") or self.view.lacks_groups
 
@@ -175,6 +180,8 @@ class SurvivalSection(Section):
             return f"the steps of timeGrid have too few events at a site; use a wider one, or {ALLOW}"
         if self._any_site_reports("recurs") or self._any_site_reports("seems-to-recur"):
             return "patients stay at risk after an event; for the time to the first one, select its rows with a subset"
+        if self._any_site_reports("loses-events") and not self.view.is_outdated:
+            return f"{_LOST_EVENTS}; use a finer grid, or exact times"
         if not self._model.may_sum_by_time:
             return f"a site does not allow sums by the time of each event; {USE_GRID}, or {ALLOW}"
         return self._model.weights.obstacle_to_times if self._model.weights else None
@@ -212,13 +219,19 @@ class SurvivalSection(Section):
         if self.life_table is None:
             return ()
         groups = self.levels or (None,)  # None stands for all rows
-        memory = self.view.memory(LIFE_TABLE)
         most_points = self._most_points(len(groups))
         curves = []
         for position, group in enumerate(groups):
-            counts = {name: by_group[position] for name, by_group in memory.items() if name not in (DONE, "ticks")}
-            curves.append(survival_curve(group, self.life_table.times, counts, most_points))
+            curves.append(survival_curve(group, self.life_table.times, self.counts_of(position), most_points))
         return tuple(curves)
+
+    def counts_of(self, group: int) -> Memory:
+        """Return one group's part of the life table. Clustered rows have no variance, unless the weights bring one."""
+        memory = self.view.memory(LIFE_TABLE)
+        counts = {name: by_group[group] for name, by_group in memory.items() if name not in (DONE, "ticks")}
+        if self.view.has_related_times:
+            counts.setdefault("log-variance", np.full(len(counts["events"]), np.nan))
+        return counts
 
     def room_for_points(self, groups: int) -> int:
         """Return the points that all curves together may have."""
@@ -253,7 +266,7 @@ class SurvivalSection(Section):
         view = self.view
         if not has_converged(view.memory(MAIN)) or not view.formula.terms or self._model.weights:
             return None
-        if view.parameters.family.models_subdistribution:
+        if view.parameters.family.models_subdistribution or self._has_related_events:
             return None
         typical_time = float(view.memory(FOLLOW_UP)["time"]) or 1.0
         likelihood = replace(self._model.likelihood(view.design), typical_time=typical_time)

@@ -14,12 +14,11 @@ from typing_extensions import override
 
 from fedjob_protocol._schemas.study_survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
 from fedjob_protocol._schemas.study_terms import HypothesisTest
-from fedjob_workloads._studies.rounds.task import DONE, Task
-from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.sections.survival import LIFE_TABLE, SurvivalSection
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.exits import EXITS, ExitTimes
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.kaplan_meier import excess_test, survival_at_events
 from fedjob_workloads._studies.survival.median_follow_up import bounded_follow_up, exact_follow_up
 from fedjob_workloads._studies.survival.room import fits_into_upload
@@ -86,9 +85,8 @@ class SurvivalSummarySection(Section):
         if self._stated_times is None:
             return
         table = self._stated_times.table
-        memory = self.view.memory(LIFE_TABLE)
         for group in range(len(table.levels) or 1):
-            counts = {name: by_group[group] for name, by_group in memory.items() if name not in (DONE, "ticks")}
+            counts = self._curves.counts_of(group)
             times = table.times[counts["events"] > 0]
             survival, log_errors = survival_at_events(counts)
             errors = np.insert(survival * log_errors, 0, 0)

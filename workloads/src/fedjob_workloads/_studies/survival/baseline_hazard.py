@@ -12,9 +12,8 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.task import Memory
-from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP, View
 from fedjob_workloads._studies.survival.event_times import EventTimes
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 
 

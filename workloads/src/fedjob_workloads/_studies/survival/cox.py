@@ -21,8 +21,9 @@ from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.view import FOLLOW_UP
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES, EventTimes
-from fedjob_workloads._studies.survival.follow_up import FOLLOW_UP, FollowUp
+from fedjob_workloads._studies.survival.follow_up import FollowUp
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS, AcrossSites, CoxLikelihood, WithinSites
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 

@@ -27,14 +27,14 @@ from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import keeps_curves_whole
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
 
-FOLLOW_UP: Final = "follow-up"
 _MEANS: Final = {"time": "the sum of the times", "offset": "the sum of the offsets"}
 _FLAGS: Final = {
     "recurs": "whether a patient is at risk again after an event",
     "seems-to-recur": "whether rows often start at the event of the row before them",
-    "loses-events": "whether a row with an event lies within one step of the grid",
+    "loses-events": "whether a patient's further row lies within one step of the grid, and has an event",
     "small-group": "whether a group, or a step of the grid, is too small for a survival curve",
     "fine-grid": "whether the grid has too few events in a step for any curve",
+    "overlaps": "whether rows of one cluster are at risk together",
 }
 _ALL_CURVES: Final = 2.0**20
 """The value of ``small-group`` that means ``fine-grid`` in the sealed rounds of releases before 0.6.0."""
@@ -50,7 +50,7 @@ class FollowUp(Task):
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         sums = {name: sent.follow_up.sum(about=about) for name, about in (_MEANS | _FLAGS).items()}
         if self.view.is_outdated:
-            del sums["fine-grid"]
+            del sums["fine-grid"], sums["overlaps"]
         return sums
 
     @override
@@ -61,28 +61,39 @@ class FollowUp(Task):
         # Only Surv(start, stop, event) can give a patient several intervals.
         has_start = view.formula.start is not None
         has_ids = bool(cluster.columns) if cluster else frame.clusters is not None  # cluster(.site) has no columns
-        # A row whose start and stop round to the same time has no length, and drops out with its event.
-        loses_events = (times.rounded(view.parameters.time_grid).has_event != times.has_event).any()
+        loses_events = _loses_events(times, view.parameters.time_grid, frame.clusters if has_ids else None)
         withholds_curves = withheld.CURVES in frame.consent.withheld
         sums = {
             "time": times.stop.sum(),
             "offset": view.standardisation.design.offset(frame).sum(),
             "recurs": float(has_start and has_ids and _recurs(times, frame.clusters)),
-            "seems-to-recur": float(has_start and not has_ids and _seems_to_recur(times)),
+            "seems-to-recur": float(has_start and not has_ids and _seem_continued(times, times.has_event)),
             "loses-events": float(loses_events and not withholds_curves),
             "small-group": float(withholds_curves or keeps_curves_whole(frame)),
             "fine-grid": float(withholds_curves),
         }
-        if view.is_outdated and sums.pop("fine-grid"):
+        if not view.is_outdated:
+            sums["overlaps"] = float(frame.clusters is not None and _neighbours(times, frame.clusters)[2].any())
+        elif sums.pop("fine-grid"):
             sums["small-group"] = _ALL_CURVES
         return sums
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
-        totals = {"fine-grid": float(totals["small-group"] >= _ALL_CURVES), **totals}
+        totals = {"fine-grid": float(totals["small-group"] >= _ALL_CURVES), "overlaps": 0, **totals}
         means = {name: totals[name] / self.view.rows for name in _MEANS}
         flags = {name: np.sign(totals[name]) for name in _FLAGS}  # 1 if any site has raised it
         return {DONE: 1, **means, **flags}
+
+
+def _neighbours(times: Times, clusters: Any) -> tuple[Any, Any, Any]:
+    """Pair each row with the next to start in its cluster; return both positions, and whether they overlap."""
+    order = np.lexsort((times.start, clusters))
+    is_same_cluster = clusters[order[:-1]] == clusters[order[1:]]
+    earlier = order[:-1][is_same_cluster]
+    later = order[1:][is_same_cluster]
+    # A start that precedes the stop only by a rounding error is no overlap.
+    return earlier, later, times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED)
 
 
 def _recurs(times: Times, clusters: Any) -> bool:
@@ -90,25 +101,32 @@ def _recurs(times: Times, clusters: Any) -> bool:
 
     One patient's intervals follow each other. If those of a cluster mostly overlap, it is a family or a ward instead.
     """
-    # Sort by cluster and then by start, and compare each row with the next.
-    order = np.lexsort((times.start, clusters))
-    earlier = order[:-1]
-    later = order[1:]
-    is_same_cluster = clusters[earlier] == clusters[later]
-    follows_event = is_same_cluster & times.has_event[earlier]
-    # A start that precedes the stop only by a rounding error is no overlap.
-    overlaps = is_same_cluster & (times.start[later] < times.stop[earlier] * (1 - NEARLY_TIED))
-    clusters_are_patients = 2 * overlaps.sum() < is_same_cluster.sum()
-    return bool(follows_event.any() and clusters_are_patients)
+    earlier, _, overlaps = _neighbours(times, clusters)
+    return bool(times.has_event[earlier].any() and 2 * overlaps.sum() < len(overlaps))
 
 
-def _seems_to_recur(times: Times) -> bool:
-    """Guess without identifiers, by whether the file's next row starts at a row's event more often than by chance."""
+def _loses_events(times: Times, grid: float | None, clusters: Any) -> bool:
+    """Return whether the grid leaves a patient at risk in a step, but drops that patient's event in it.
+
+    A row whose start and stop round to the same time has no length. That does no harm if the patient enters with it.
+    """
+    is_lost = times.rounded(grid).has_event != times.has_event
+    if not is_lost.any():
+        return False
+    if clusters is None:
+        return _seem_continued(times, ~times.has_event) or _seem_continued(times, times.has_event)
+    earlier, later, overlaps = _neighbours(times, clusters)
+    stops = times.rounded(grid).stop
+    return bool((is_lost[later] & ~overlaps & (stops[earlier] == stops[later])).any())
+
+
+def _seem_continued(times: Times, rows: Any) -> bool:
+    """Guess without identifiers, by whether the file's next row starts at the end of some rows beyond chance."""
     starts = np.sort(times.start)
-    event_times = times.stop[times.has_event]
-    starts_at_each_event = np.searchsorted(starts, event_times, "right") - np.searchsorted(starts, event_times)
-    # If k of n rows start at the time of an event, a random next row does so with the probability k / n. The sum over
-    # all events is the expected number of coincidences.
-    by_chance = starts_at_each_event.sum() / len(starts)
-    is_continued = times.has_event[:-1] & (times.stop[:-1] == times.start[1:])
+    stops = times.stop[rows]
+    starts_at_each_stop = np.searchsorted(starts, stops, "right") - np.searchsorted(starts, stops)
+    # If k of n rows start at a stop, a random next row does so with the probability k / n. The sum over all stops is
+    # the expected number of coincidences.
+    by_chance = starts_at_each_stop.sum() / len(starts)
+    is_continued = rows[:-1] & (times.stop[:-1] == times.start[1:])
     return bool(is_continued.sum() > 3 * by_chance + 4)  # a few coincidences must not suffice in a small file

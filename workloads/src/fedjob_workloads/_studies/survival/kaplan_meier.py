@@ -73,11 +73,13 @@ def survival_at_events(counts: Memory) -> tuple[Floats, Floats]:
     events = counts["events"][has_event]
     at_risk = counts["at-risk"][has_event]
     has_survivors = at_risk > events  # a survival of 0 has no interval
-    if "weighted-events" not in counts:
-        survivors = np.where(has_survivors, at_risk - events, np.nan)
-        return np.cumprod(1 - events / at_risk), np.sqrt(np.cumsum(events / (at_risk * survivors)))
-    hazards = counts["weighted-events"][has_event] / counts["weighted-at-risk"][has_event]
-    log_variance = np.where(has_survivors, counts["log-variance"][has_event], np.nan)
+    hazards = events / at_risk
+    if "weighted-events" in counts:
+        hazards = counts["weighted-events"][has_event] / counts["weighted-at-risk"][has_event]
+    if "log-variance" in counts:
+        log_variance = np.where(has_survivors, counts["log-variance"][has_event], np.nan)
+    else:
+        log_variance = np.cumsum(events / (at_risk * np.where(has_survivors, at_risk - events, np.nan)))
     return np.cumprod(np.where(has_survivors, 1 - hazards, 0), dtype=np.float64), np.sqrt(log_variance)
 
 

@@ -20,6 +20,8 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._tables.summary import MIN_CELL, NO, YES
 
 _CODE: Final = re.compile(r"[0-9]+(\.[0-9]*)?")
+_COMMA_CODE: Final = re.compile(r"[0-9]+,(?![0-9]{3}$)[0-9]+")
+"""A code with a decimal comma. Before three digits, a comma may group thousands."""
 _WORD: Final = re.compile(r"(?![ivx]+[abc]?$)[^\W\d_]{3,}")
 """A word that can be mistyped, unlike a stage such as IIIa."""
 _STRAY_MARKS: Final = ".,;:'\"` "
@@ -27,6 +29,12 @@ _MOST_LEVELS: Final = 20
 """The most levels among which a typing error is sought. Among more, such as places, true ones look alike too."""
 _RARITY: Final = 10
 """The factor by which a level is more frequent than its typing error."""
+
+
+def as_code(text: str) -> str:
+    """Return a cell without outer blanks, and a code such as ``250,10`` with a point."""
+    text = text.strip()
+    return text.replace(",", ".") if _COMMA_CODE.fullmatch(text) else text
 
 
 def has_verbatim_codes(grid: Grid, place: int) -> bool:
@@ -40,7 +48,7 @@ def has_verbatim_codes(grid: Grid, place: int) -> bool:
 def two_spellings(cells: Arrow) -> tuple[str, str] | None:
     """Return two texts for one number, if there are any. Among only 0 and 1, ``1.0`` can mean nothing else."""
     texts, _ = distinct(cells)
-    codes = sorted(set(filter(_CODE.fullmatch, map(str.strip, texts.to_pylist()))))
+    codes = sorted(set(filter(_CODE.fullmatch, map(as_code, texts.to_pylist()))))
     keys = list(map(value_key, codes))
     if set(keys) <= {NO, YES}:
         return None
@@ -55,7 +63,7 @@ def two_spellings_error(grid: Grid, place: int, spellings: tuple[str, str]) -> D
     """Return the refusal of two texts for one number."""
     first, second = spellings
     texts, codes = distinct(grid.columns[place])
-    position = [text.strip() for text in texts.to_pylist()].index(second)
+    position = list(map(as_code, texts.to_pylist())).index(second)
     remedy = f"if they differ, {grid.advice(place, 'verbatim: true')}, or else {{values: {{{second!r}: {first!r}}}}}"
     return grid.refusal(int(np.argmax(codes == position)), place, f"is the same number as {first!r}; {remedy}")
 
@@ -109,7 +117,7 @@ def quoted_codes(cells: Arrow, kept: Collection[str]) -> Arrow:
     """Put each cell that looks like a number in single quotes, unless it is ``kept``. Codes such as ``V10`` stay."""
     texts, positions = distinct(cells)
     quoted = []
-    for text in map(str.strip, texts.to_pylist()):
+    for text in map(as_code, texts.to_pylist()):
         is_code = _CODE.fullmatch(text) and text not in kept
         quoted.append(f"'{text}'" if is_code else text)
     return pa.array(quoted, pa.string()).take(positions)

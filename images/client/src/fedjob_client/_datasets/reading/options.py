@@ -11,9 +11,9 @@ is a way of reading: any columns of which only equality matters, such as ``ward`
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal, Self, TypeAlias
 
-from pydantic import BeforeValidator, Field, field_validator
+from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.terms import ColumnTerms
@@ -62,6 +62,12 @@ class ColumnRule(Message):
         if not factor:
             raise ValueError("must not be 0")
         return factor
+
+    @model_validator(mode="after")
+    def _spells_codes(self) -> Self:
+        if self.verbatim and any(isinstance(cell, float) for cell in self.missing):
+            raise ValueError("with verbatim, put each missing code in quotes, since the number 250.10 is 250.1")
+        return self
 
 
 class FileFormat(Message):

@@ -19,7 +19,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from fedjob_client._datasets.reading.codes import has_verbatim_codes, two_spellings_error
+from fedjob_client._datasets.reading.codes import as_code, has_verbatim_codes, two_spellings_error
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_client._datasets.reading.keys import GAPS, folded, key_among, name_key, value_key
@@ -175,8 +175,8 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
     keys = [_key(text, settings) for text in texts]
     if has_verbatim_codes(grid, place):  # a rule for 250.1 must not hit 250.10
         exact = {**rule.values, **dict.fromkeys(map(str, rule.missing), "")}
-        by_spelling = {folded(old): value for old, value in exact.items()}
-        replacements = [by_spelling.get(folded(text)) for text in texts]
+        by_spelling = {folded(as_code(old)): value for old, value in exact.items()}
+        replacements = [by_spelling.get(folded(as_code(text))) for text in texts]
     else:
         replacements = _replacements(texts, keys, rule, labels, settings)
         _refuse_half_named(grid, place)
@@ -200,13 +200,13 @@ def _replaced(grid: Grid, place: int, settings: FileFormat, *, uses_labels: bool
 def _refuse_half_named(grid: Grid, place: int) -> None:
     """Refuse a rule that names only one of 250.1 and 250.10, since it would give both that name."""
     cells = grid.columns[place]
-    values = grid.facts_of(place).rule.values
+    values = {as_code(old): new for old, new in grid.facts_of(place).rule.values.items()}
     named = [old for old, new in values.items() if "." in value_key(old) and not is_number(value_key(new))]
     if not named or not is_text(cells):
         return
     texts, _ = distinct(cells)
     for old in named:
-        for text in map(str.strip, texts.to_pylist()):
+        for text in map(as_code, texts.to_pylist()):
             if text not in values and is_number(text) and value_key(text) == value_key(old):
                 raise two_spellings_error(grid, place, (old, text))
 
@@ -229,12 +229,13 @@ def _replacements(
     label_keys = {code: _spelt_key(label) for code, label in labels.items()}
     by_label = {code: by_spelling.get(key) for code, key in label_keys.items() if not is_number(key)}
 
+    exact = {as_code(old): value for old, value in rule.values.items()}
     replacements: list[Cell | None] = []
     for key, text in zip(keys, texts, strict=True):
         value = by_code.get(key, by_label.get(key))
-        word = labels.get(key, text).strip()
+        word = as_code(labels.get(key, text))
         if value not in (None, "") and (not labels or not is_number(value_key(word))):
-            value = rule.values.get(word, value)  # the rules for AA, Aa and aa have one key, so the exact one wins
+            value = exact.get(word, value)  # the rules for AA, Aa and aa have one key, so the exact one wins
         replacements.append(value)
     return replacements
 

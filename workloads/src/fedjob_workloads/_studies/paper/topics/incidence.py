@@ -9,7 +9,7 @@ from typing import Final
 from fedjob_protocol._schemas.study_survival import IncidenceCurve
 from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, cause_title, chi_squared_text
+from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, cause_title, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
@@ -71,7 +71,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
         if cause.gray:
             records[_TESTS].append(cause.gray.model_copy(update={"name": name}))
             compared = f"{cause_title(cause, words)}, by {words.names.noun(cause.gray.name)}"
-            exhibits.append(Remark(text=f"Gray's test of {compared}: {chi_squared_text(cause.gray)}."))
+            exhibits.append(Remark(text=f"Gray's test of {compared}: {outcome_of_test(cause.gray)}."))
     _, competing = risks.causes
     methods = [f"The competing event was {cause_title(competing, words)}; times without either event were censored."]
     if records[_CURVES]:

@@ -6,12 +6,12 @@ from typing import Any, Final
 from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_workloads._studies.paper.by_time import (
     HazardRatio,
-    chi_squared_text,
     hazard_cells,
     hazard_fields,
     hazard_title,
     is_spline,
     missing_estimates,
+    outcome_of_test,
     time_text,
 )
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -55,9 +55,9 @@ def _write(words: Wording, _report: Paper) -> Passage | None:
     method = f"A further Cox model gave {variable} a {ratio} for each period, with {divided}"
     comparison = "Too few periods have an estimate to test whether they differ."
     if model.test:
-        kind = "Wald" if model.test.method == "Wald" else "likelihood-ratio"
+        kind = "likelihood-ratio" if model.test.method == "LikelihoodRatio" else "Wald"
         method += f"; the periods were compared by a {kind} test"
-        comparison = f"Difference between the periods ({kind} test): {chi_squared_text(model.test)}."
+        comparison = f"Difference between the periods ({kind} test): {outcome_of_test(model.test)}."
     rows = (
         table_row(hazard_title(hazard, words), _period(record), *hazard_cells(hazard, words))
         for hazard, record in zip(hazards, ratios, strict=True)

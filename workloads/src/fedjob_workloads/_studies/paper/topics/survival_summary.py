@@ -8,7 +8,7 @@ from fedjob_protocol._formula.terms import label
 from fedjob_protocol._schemas.study_survival import MedianFollowUp
 from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, chi_squared_text
+from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Remark
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
@@ -53,7 +53,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     if test := summary.stratified_log_rank:
         strata = " and ".join(map(words.name_of, words.formula.strata))
         records[_LOG_RANK] = [test]
-        exhibits.append(Remark(text=f"Log-rank test, stratified by {strata}: {chi_squared_text(test)}."))
+        exhibits.append(Remark(text=f"Log-rank test, stratified by {strata}: {outcome_of_test(test)}."))
         methods.append(f"Groups were compared by the log-rank test stratified by {strata}.")
     if stated := [each for each in summary.stated if groups.is_shown(each.group)]:
         records[_STATED] = [Probability(**groups.fields(each)) for each in stated]

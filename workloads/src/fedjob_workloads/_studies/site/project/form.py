@@ -56,7 +56,7 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
         fit.formula.adjusts_for_site or fit.formula.has_site_term for fit in fits_of(selection)
     ):
         return f"leave out the terms with .site, {_FEWER_GROUPS}"
-    if study.robust or formula.cluster:
+    if study.robust or formula.cluster:  # a Poisson model's sandwich is pooled, and `pairs_of_terms` judges its cells
         return f"omit robust and cluster(), {_FEWER_GROUPS}"
     # In a linear or Poisson model, a fit within sites has the plain fit's weights, apart from one factor for each site.
     # So the two fits together would show the sites' own sums.
