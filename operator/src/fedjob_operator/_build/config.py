@@ -91,6 +91,7 @@ def client_config(
     is_member = group.external is not None and not is_evaluator
     starts_script = is_script(group.trainer) and not is_member
     training = training_of(spec, group)
+    inputs = spec.inputs if trainer_path else None  # only a local process has a copy of the job's folder
     overlap = same_rows(spec, group, has_pods=has_pods) if group.trainer and not is_evaluator else None
     return ClientConfig(
         job_uid=job.training_uid,
@@ -105,7 +106,7 @@ def client_config(
         same_rows=str(overlap) if overlap else None,
         trainer=group.trainer,
         trainer_path=trainer_path if runs_own_code(spec, group) else None,
-        inputs=(spec.inputs or ()) if trainer_path else (),
+        inputs=inputs or (),
         job_data=declared_paths(spec) if trainer_path and runs_own_code(spec, group) else (),
         args=group.args or (),
         torchrun_processes=group.torchrun_processes,
@@ -141,7 +142,9 @@ def server_config(job: FederatedJob, *, digest: str, model_url: str | None = Non
         model_url: Where the server fetches it.
         **local: Instead of a URL: ``model_file``, and ``trainer_path`` as for `client_config`.
     """
-    config = client_config(job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, has_pods=True, **local)
+    config = client_config(
+        job, role=PodRole.EVALUATOR, index=0, model_digest=digest, as_host=False, has_pods=True, **local
+    )
     data = config.data if needs_evaluator(job) else client_config(job, role=PodRole.CLIENT, index=0).data
     if data.name == TABLE and data.parameters.get("recode"):
         # A site's own `recode` converts its units. Rows to predict need not have those, so only the job's rules apply.

@@ -9,7 +9,8 @@ from fedjob_protocol._codes.reasons import Reason
 
 def resulting_model(job: FederatedJob) -> BestModel | CommittedModel | None:
     """Return the job's result, which every reader takes by default: the best model, or else the newest."""
-    status, objective = job.status, job.spec.objective
+    status = job.status
+    objective = job.spec.objective
     best = None if reversed_objective(job.spec) else status.best  # a stored job may have such an objective
     if status.reason == Reason.DIVERGED:
         return best
