@@ -53,16 +53,19 @@ def test_a_swapped_parameter_does_not_change_the_report(cluster, home, apply, ca
     assert wait_until(lambda: cluster.status(home, "study").get("acceptedSpec"), "the record") == record
 
 
-def test_new_pods_get_the_accepted_parameters(cluster, home, apply):
+def test_a_job_that_is_continued_with_a_swapped_parameter_waits_until_that_is_undone(cluster, home, apply):
     def job(parameters, **spec):
         return a_job("j", clients=1, data={"name": "synthetic-linear", "parameters": parameters}, **spec)
 
-    apply(job({"numSamples": 30}, suspend=True))
-    cluster.until_phase(home, "j", "Suspended")
+    apply(job({"numSamples": 30}, rounds=1))
+    cluster.until_phase(home, "j", "Complete")
     apply(job({"features": 2}, rounds=3))
+    status = cluster.until_reason(home, "j", "InvalidSpec")
+    assert (status["rounds"]["committed"], status.get("completionTime")) == (1, None)
+    apply(job({"numSamples": 30}, rounds=3))
     status = cluster.until_phase(home, "j", "Complete")
     assert [row["examples"] for row in status["recentRounds"] if row["number"]] == [30, 30, 30]
-    assert "EditIgnored" in warnings(status)
+    assert "EditIgnored" not in warnings(status)
 
 
 def test_a_mistyped_model_and_template_are_corrected(cluster, home, apply):

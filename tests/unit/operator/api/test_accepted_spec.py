@@ -1,4 +1,4 @@
-"""The accepted spec is the job: allowed edits take effect, and all others only cause a warning."""
+"""The accepted spec is the job: allowed edits take effect, and all others hold the job until they are undone."""
 
 import copy
 import json
@@ -84,8 +84,22 @@ def test_an_ignored_edit_is_reported_until_it_is_undone():
     assert (job.spec.data, job.status.rounds.total) == (accepted.spec.data, 9)
     (warning,) = job.status.warnings
     assert "spec.data.parameters.numSamples, spec.data.parameters.features has no effect" in warning.message
-    assert [event.reason for event in changes(job.status, accepted.status)] == ["EditIgnored"]
+    assert [event.reason for event in changes(job.status, accepted.status)] == ["InvalidSpec", "EditIgnored"]
     assert reconciled(applied(job, data=DATA)).status.warnings is None
+
+
+def test_a_job_with_a_swapped_key_completes_only_once_that_is_undone():
+    last_round = JOB.committed(2).build()
+    record = {"accepted_spec": spec_record(last_round.spec)}
+    job = applied(last_round.model_copy(update={"status": last_round.status.model_copy(update=record)}), data=SWAPPED)
+    committed = seen().aggregator(committed=2)
+
+    held, last = settled(job, committed.checked(generation=2), platform=CLUSTER)
+    undone, _ = settled(applied(held, data=DATA), committed.checked(generation=3), platform=CLUSTER)
+
+    assert (held.status.reason, held.status.completion_time, last.actions) == (Reason.INVALID_SPEC, None, ())
+    assert "spec.data.parameters.features cannot be changed" in held.status.message
+    assert undone.status.phase is Phase.COMPLETE
 
 
 def test_a_finished_job_keeps_the_settings_that_its_report_describes():

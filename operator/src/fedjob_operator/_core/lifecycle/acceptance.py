@@ -39,7 +39,7 @@ from fedjob_operator._core.state.conditions import (
 )
 from fedjob_operator._core.state.context import Context, Platform, Step
 from fedjob_operator._core.state.inventory import creation_reason
-from fedjob_operator._core.state.observed import Cause, after
+from fedjob_operator._core.state.observed import MAX_MESSAGE, Cause, after
 from fedjob_operator._core.state.sites import changed_sites, listed_sites, needs_hub
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.federation import unapprovable
@@ -206,9 +206,13 @@ def accepted(context: Context) -> FederatedJobStatus:
 def spec_drift(context: Context) -> str | None:
     """Return why an accepted job cannot continue with its current spec; ``None`` if it can.
 
-    The API server refuses such edits, unless its validation was off. Running pods stay until the spec is fixed.
+    The API server refuses such edits, unless it cannot see them or its validation was off. Running pods stay until the
+    spec is fixed.
     """
     job = context.job
+    if job.ignored_edits:  # the job would end with a manifest that does not describe it
+        fields = shortened(job.ignored_edits, _MAX_PROBLEMS)[: MAX_MESSAGE // 2]
+        return f"{fields} cannot be changed now; undo the edit (see status.acceptedSpec), or create a new job with it"
     condition = context.status.condition(ConditionType.ACCEPTED)
     accepted_generation = None
     if condition and job.status.holds(ConditionType.ACCEPTED):
