@@ -11,21 +11,27 @@ from fedjob_operator._api.migration import migrate
 from fedjob_operator._api.resolve import is_secure, runs_own_code
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, training_end
+from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.images import images_of
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
 from fedjob_operator._core.scheduling.startup import begin_startup, without_attempt
 from fedjob_operator._core.state.conditions import describe, failed, is_finished, is_suspended, judged, without_pods
 from fedjob_operator._core.state.context import Context, Step
+from fedjob_operator._core.state.gpus import gpus_of
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.rules import has_image, unsupported_on_cluster
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol.config import Device
 
 _GO_BACK: Final = "suspend the jobs that have moved, run `helm rollback`, {}, and upgrade again"
 _STATE_IN_POD: Final = frozenset({"StateNotKept", "StateNotStorable"})
 """The warnings by which releases of protocol 1 say that a client's state would end with its pod."""
+_ON_CPU: Final = "requested a GPU but computing on the CPU"
+"""The start of the message of the condition GpusUsed by which they say so."""
+_CHOOSE_DEVICE: Final = "suspend it, set `device: CPU` or `device: GPU` in each group with GPUs, and resume"
 
 
 def follow_upgrade(context: Context) -> Step | None:
@@ -91,6 +97,8 @@ def why_held(job: FederatedJob) -> str | None:
         return f"{start}, but its clients' state may be only in those; {_GO_BACK.format('let the job finish')}"
     if _has_own_image(job):
         return f"{start}, but it has an image of its own; rebuild that, suspend the job, set the new image, and resume"
+    if _would_change_device(job):
+        return f"{start}, but it holds GPUs and has trained on the CPU; {_CHOOSE_DEVICE}"
     return None
 
 
@@ -104,6 +112,8 @@ def step_before_upgrade(job: FederatedJob) -> str | None:
         return "let it finish, since its clients' state may be only in their pods"
     if _has_own_image(job):
         return f"suspend it, and set an image with fedjob {__version__} before you resume it"
+    if _would_change_device(job):
+        return f"it holds GPUs and has trained on the CPU; {_CHOOSE_DEVICE}"
     if job.spec.suspend:
         return "resume it until its sealed round has ended, and suspend it again" if _is_sealed(job.status) else None
     return "suspend it, since a masked sum cannot be moved while it is sealed" if is_secure(job.spec) else None
@@ -138,6 +148,15 @@ def _may_lose_state(job: FederatedJob) -> bool:
     has_claims = spec.client_state is not None and spec.client_state.persistent
     may_keep = any(runs_own_code(spec, group) and not group.stateless for group in spec.client_groups)
     return may_keep and not has_heard and not has_claims
+
+
+def _would_change_device(job: FederatedJob) -> bool:
+    """Return whether clients have trained on the CPU whose new pods would have to use their GPUs."""
+    used = job.status.condition(ConditionType.GPUS_USED)
+    if used is None or not used.message.startswith(_ON_CPU) or job.status.rounds.committed < 1:
+        return False
+    with_gpus = (group for group in job.spec.client_groups if group.gpus or gpus_of(group.template))
+    return any(group.device is Device.AUTO for group in with_gpus)
 
 
 def _has_own_image(job: FederatedJob) -> bool:

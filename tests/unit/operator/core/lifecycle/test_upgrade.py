@@ -1,18 +1,31 @@
 """Jobs of a release with another protocol move to today's images, or are held without a change."""
 
+import json
+from dataclasses import replace
+
 import pytest
 
+from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import ConditionType, Phase
+from fedjob_operator._build.access import pod_secret
+from fedjob_operator._build.key_ids import job_key_id
+from fedjob_operator._build.pods import build_pod
 from fedjob_operator._core.lifecycle.upgrade import step_before_upgrade
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
-from fedjob_operator._core.state.conditions import finish
+from fedjob_operator._core.state.conditions import finish, set_condition
+from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.credentials import TLS_AUTHORITY_VARIABLE, TLS_POD_VARIABLE
 from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol.config import CONFIG_VARIABLE
 from tests.support.builders import CLUSTER, EPOCH, a_job, decided, digest_of, of_type, seen, settled
+from tests.unit.operator.build.test_code_steps import containers, variables
+from tests.unit.operator.build.test_tls import from_secret
 
 OLD = Images(client="client:0", aggregator="aggregator:0")
 PODS = seen().aggregator(committed=1).ready(0, 1, 2)
@@ -111,3 +124,62 @@ def test_only_a_masked_job_needs_a_step_although_it_could_move_now():
     steps = {name: step_before_upgrade(job.build()) for name, job in MOVABLE.items()}
     assert [name for name, step in steps.items() if step] == ["masked between seals"]
     assert step_before_upgrade(old(**MASKED, suspend=True).build()) is None
+
+
+WITH_CUDA = replace(CLUSTER, jobs=JobSettings.model_validate({"gpu": {"image": "cuda:1"}}))
+OLD_IMAGES = pytest.mark.parametrize(
+    "images", [OLD, OLD.model_copy(update={"client_gpu": "cuda:0"})], ids=["plain", "jobs.gpu.enabled"]
+)
+
+
+def with_gpus(images, *, is_on_cpu, **group):
+    job = old(group={"gpus": 1, **group}, model={"name": "softmax"}).with_status(images=images)
+    reason, message = Reason.GPUS_USED, ""
+    if is_on_cpu:
+        reason, message = Reason.GPU_UNUSED, "requested a GPU but computing on the CPU: client 0: no driver"
+    status = set_condition(job.status, ConditionType.GPUS_USED, reason, message, holds=not is_on_cpu, now=EPOCH)
+    return job.with_status(conditions=status.conditions)
+
+
+def moved_client(job, platform):
+    moved, last = settled(job, NO_PODS, platform=platform)
+    creation = next(action for action in of_type(last, CreatePod) if action.role is PodRole.CLIENT)
+    return moved, build_pod(moved, creation, platform.jobs)
+
+
+def image_and_device(job):
+    client = containers(moved_client(job, WITH_CUDA)[1])["client"]
+    return client["image"], json.loads(variables(client)[CONFIG_VARIABLE])["device"]
+
+
+@OLD_IMAGES
+def test_a_job_that_has_trained_on_gpus_goes_on_there(images):
+    job = with_gpus(images, is_on_cpu=False)
+    assert (step_before_upgrade(job.build()), image_and_device(job)) == (None, ("cuda:1", "GPU"))
+
+
+@OLD_IMAGES
+@pytest.mark.parametrize("suspend", [False, True])
+def test_a_job_that_has_trained_on_the_cpu_beside_its_gpus_is_held_until_it_names_its_device(images, suspend):
+    job = with_gpus(images, is_on_cpu=True).edited(suspend=suspend)
+    held, last = settled(job, NO_PODS, platform=WITH_CUDA)
+    assert (held.status.reason, held.status.images, last.actions) == (Reason.OTHER_RELEASE, images, ())
+    assert "device: CPU" in held.status.message
+    assert "device: CPU" in step_before_upgrade(job.build())
+
+
+@OLD_IMAGES
+@pytest.mark.parametrize(("device", "image"), [("CPU", "client:1"), ("GPU", "cuda:1")])
+def test_a_job_that_names_its_device_moves_to_that(images, device, image):
+    assert image_and_device(with_gpus(images, is_on_cpu=True, device=device)) == (image, device)
+
+
+@pytest.mark.parametrize("fingerprint", ["0a1b2c3d", "another"])
+def test_a_job_of_0_2_0_moves_with_certificates_of_the_authority_that_its_sites_hold(fingerprint):
+    job = old(privacy={"tls": True}).with_status(key_id="0a1b2c3d").build()
+    moved, pod = moved_client(job, replace(CLUSTER, key_id=job_key_id(job, fingerprint)))
+    given = from_secret(pod, pod_secret(moved, "k", "client", 0))
+    authority = Authority("k", is_ed25519=True)
+    assert moved.status.images.protocol == PROTOCOL_VERSION
+    assert given[TLS_AUTHORITY_VARIABLE] == authority.certificate()
+    assert given[TLS_POD_VARIABLE] == authority.issue("client", 0)
