@@ -577,6 +577,10 @@ class RoundRecord(Answer):
     """In a job on tables: the sums behind the metrics, such as `rows`, `loss` and `correct`."""
 
 
+StateMark = tuple[RoundNumber, RoundNumber]
+"""The round in which a client's state began, and the last that is known to have changed it."""
+
+
 class RoundView(Answer):
     """Answer of ``PUT`` and ``GET /v1/rounds/{r}``: progress of a round."""
 
@@ -609,6 +613,8 @@ class RoundView(Answer):
     """The party whose restart during the queries has ended the attempt. Nobody has failed, so another can follow."""
     held_for: tuple[ClientIndex, ...] | None = Field(default=None, exclude_if=is_absent)
     """The participants of an attempt that was opened as held, until it is released."""
+    states: dict[ClientIndex, StateMark] = Field(default={})
+    """Until the round is evaluated: the state that each client's last training has left, if it has one."""
 
     @property
     def is_held(self) -> bool:

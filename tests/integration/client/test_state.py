@@ -1,5 +1,6 @@
 """Whole jobs whose clients keep state, and their trials."""
 
+import shutil
 import signal
 import subprocess
 import sys
@@ -46,6 +47,13 @@ class Counting:
 
     def evaluate(self, params, config):
         raise KeyError("no held-out file")
+
+class Evaluating(Counting):
+    def evaluate(self, params, config):
+        if (config.round, self.index) == (3, int(os.environ["LOSING"])) and not os.path.exists(done := HERE + "/lost"):
+            os.rename(self.folder, done)
+            os._exit(137)
+        return {"calls": self.calls}
 
 class Reading(Counting):
     def step(self):
@@ -134,6 +142,37 @@ def test_a_lost_state_fails_the_job_before_its_round_is_committed(tmp_path, patt
     reason, committed, message = failure_of(file, LOST_FILES=pattern)
     assert (reason, committed, "clients-1 lacks the state" in message) == ("StateLost", 2, True), message
     assert not [*tmp_path.glob("run/clients/**/update*")]
+
+
+@pytest.mark.parametrize(
+    ("per_pod", "spec"),
+    [
+        (1, {}),
+        pytest.param(3, {}, marks=pytest.mark.slow, id="host"),
+        pytest.param(1, MASKED, marks=pytest.mark.slow, id="masked"),
+    ],
+)
+def test_a_state_that_is_lost_before_the_last_evaluation_fails_the_job_until_it_is_restored(tmp_path, per_pod, spec):
+    file = packed_job(tmp_path, 3, per_pod, "counting:Evaluating", evaluation={"modes": ["Clients"]}, **spec)
+    reason, _, message = failure_of(file, LOSING="1")
+    assert (reason, "clients-1: it lacks the state" in message) == ("StateLost", True), message
+
+    (job_folder,) = (tmp_path / "run/clients").glob("*/")
+    shutil.copytree(tmp_path / "lost", job_folder / "client-1", dirs_exist_ok=True)
+    done = fedjob("resume", "run", cwd=tmp_path, LOSING="1")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert Folder(tmp_path / "run").rounds()[-1].metrics["calls"] == pytest.approx(3)
+
+
+@pytest.mark.slow
+def test_a_client_that_sits_the_last_round_out_cannot_evaluate_without_its_state(tmp_path):
+    settings = {"evaluation": {"modes": ["Clients"]}, "roundPolicy": {"clientsPerRound": 2}}
+    file = packed_job(tmp_path, 3, 3, "counting:Evaluating", **settings)
+    assert fedjob("run", file, "--dir", "calm", cwd=tmp_path, LOSING="-1").returncode == 0
+    *earlier, last = ({item.client for item in record.contributors} for record in Folder(tmp_path / "calm").rounds())
+    (resting,) = set().union(*earlier[1:]) - last
+    reason, _, message = failure_of(file, LOSING=str(resting))
+    assert (reason, f"clients-{resting}: it lacks the state" in message) == ("StateLost", True), message
 
 
 @pytest.mark.slow

@@ -667,7 +667,7 @@ class Reason(StrEnum):
     )
     STATE_LOST = (
         "StateLost",
-        "A client lacks the state that its last training has left, or has an older copy. The round was not committed.",
+        "A client lacks the state that its last training has left, or has an older copy.",
         (
             "Restore the client's state directory or claim, and continue the job. Without it, start a new job with "
             "`model.initFrom`."

@@ -18,7 +18,7 @@ from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._statistics.known import STATISTICS
 from fedjob_protocol._tables.csv_columns import Names
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, ModelReference, SumRule
+from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, ModelReference, StateMark, SumRule
 from fedjob_protocol.training import TrainingConfig
 from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, RoundNumber, ShortText, Url, is_absent
 
@@ -54,6 +54,8 @@ class StepTask(Message):
     """From round 1, by client: the seed that replaces that of the config."""
     best_round: RoundNumber | None = None
     """The round of the best model so far, if clients have models of their own. They keep theirs of that round."""
+    states: dict[ClientIndex, StateMark] = Field(default={}, max_length=MAX_PARTICIPANTS)
+    """For an evaluation: the state that each of the clients must still have."""
     guests: dict[ClientIndex, int | None] | None = Field(
         default=None, max_length=MAX_PARTICIPANTS, exclude_if=is_absent
     )

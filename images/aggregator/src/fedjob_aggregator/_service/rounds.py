@@ -64,7 +64,7 @@ from fedjob_aggregator._rounds.views import committed_view, current_view, overvi
 from fedjob_aggregator._service.queries import QueryDesk
 from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_aggregator._storage.staging import Sink
-from fedjob_aggregator._storage.state_history import StateLostError
+from fedjob_aggregator._storage.state_history import StateHistory, StateLostError
 from fedjob_aggregator._uploads.reception import Incoming, RequestBody, UploadHeaders, UploadReceiver
 from fedjob_aggregator._writer import Writer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -129,6 +129,8 @@ class RoundService:
         self._replica = replica
         self._shared_ranges: tuple[str, ...] | None = None
         """Those of the last attempt. They outlast it, so that a late guest is told that the round is closed."""
+        self._states = StateHistory()
+        """Apart from the writer's, which another thread uses."""
         self._changed = asyncio.Event()
         """Lets all waiting requests check their conditions."""
         self.state = State(boot_id=boot_id, job_uid=store.manifest.job_uid, term=store.manifest.term)
@@ -169,7 +171,10 @@ class RoundService:
             view = current_view(state, state.current, time.monotonic())
             return view if round_number else view.model_copy(update={"model_bytes": self._receiver.initial_bytes})
         if last is not None and last.record.round == round_number:
-            return committed_view(state.boot_id, last.record, last.state)
+            view = committed_view(state.boot_id, last.record, last.state)
+            if last.record.expects_evaluation and last.state is not RoundState.EVALUATED:
+                view = view.model_copy(update={"states": self._states.after(self.store.log, last.record)})
+            return view
         if self._replica is not None and self._replica.hides(round_number, state):
             return self._replica.hidden_view(round_number, state)
         record = self.store.log.record(round_number)

@@ -10,7 +10,7 @@ from fedjob_aggregator._storage.round_log import RoundLogFile
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._schemas.study_result import site_level
-from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.aggregator_api import RoundRecord, StateMark, TrainingReport
 from fedjob_protocol.algorithms import AlgorithmError
 
 
@@ -30,29 +30,30 @@ class StateHistory:
     """The state of each client at its last contribution. It reads each line of the log once."""
 
     def __init__(self) -> None:
-        self._last: dict[int, tuple[int, int]] = {}
-        """The round in which the state began, and the last that changed it."""
+        self._last: dict[int, StateMark] = {}
         self._next_round = 0
 
     def check(self, log: RoundLogFile, reports: Mapping[int, TrainingReport]) -> None:
         """Raise `StateLostError` unless the trainings of the next round have continued their clients' states."""
+        self._read(log)
+        if lost := sorted(client for client, report in reports.items() if self._has_lost(client, report)):
+            raise StateLostError(lost)
+
+    def after(self, log: RoundLogFile, record: RoundRecord) -> dict[int, StateMark]:
+        """Return the clients' states after the newest round, whose record need not be in the log yet."""
+        self._read(log)
+        marks = dict(self._last)
+        _note(marks, record)
+        return marks
+
+    def _read(self, log: RoundLogFile) -> None:
         if self._next_round > log.last_round + 1:  # as a standby, this aggregator has removed rounds from its log
             self._last = {}
             self._next_round = 0
         # Until a client has reported a state, lines without one need no parsing. In most jobs, that is all of them.
         for record in log.records(self._next_round, lambda line: bool(self._last) or b'"stateSince"' in line):
-            for item in record.contributors:
-                self._note(item.client, item)
+            _note(self._last, record)
         self._next_round = log.last_round + 1
-        if lost := sorted(client for client, report in reports.items() if self._has_lost(client, report)):
-            raise StateLostError(lost)
-
-    def _note(self, client: int, report: TrainingReport) -> None:
-        _found, left = report.state_rounds or (0, 0)
-        if report.state_since is None:
-            self._last.pop(client, None)
-        else:
-            self._last[client] = report.state_since, left
 
     def _has_lost(self, client: int, report: TrainingReport) -> bool:
         if client not in self._last:
@@ -60,3 +61,12 @@ class StateHistory:
         since, changed = self._last[client]
         found, _left = report.state_rounds or (0, 0)
         return report.state_since != since or found < changed
+
+
+def _note(marks: dict[int, StateMark], record: RoundRecord) -> None:
+    for report in record.contributors:
+        _found, left = report.state_rounds or (0, 0)
+        if report.state_since is None:
+            marks.pop(report.client, None)
+        else:
+            marks[report.client] = report.state_since, left

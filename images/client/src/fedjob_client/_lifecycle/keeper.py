@@ -28,6 +28,7 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import (
     INITIAL_STEP,
     NOTHING,
+    REMEDY,
     Kept,
     StateFiles,
     StatesInMemory,
@@ -42,9 +43,11 @@ from fedjob_client._training.personal import Store
 from fedjob_client._training.wrappers import (
     inner_trainer,
 )
-from fedjob_client.errors import DataError, one_line
+from fedjob_client.errors import DataError, StateError, one_line
 from fedjob_client.trainer import Stateful, Trainer
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol.aggregator_api import StateMark
 
 WRITE_PAUSES: Final = (0.1, 0.4, 1.5, 3.0, 5.0, 10.0, 10.0)
 """Seconds between the tries to write a state. After the last, the step fails, and the job repeats its training."""
@@ -53,7 +56,15 @@ PUBLIC_NUMBERS: Final = (
     "noise for privacy, call fedjob_client.randomness.mark_private in its constructor"
 )
 
+_LOST: Final = f"it lacks the state that its last training has left; restore its state directory or claim, or {REMEDY}"
+
 _log = logging.getLogger(__name__)
+
+
+class LostError(StateError):
+    """A client is to evaluate without the state of its last training."""
+
+    reason = Reason.STATE_LOST
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -272,6 +283,13 @@ class StateKeeper:
         current = self._current
         names = (*current.changed, *current.removed)
         return StateSummary(since=current.since, rounds=(self._found_round, current.trained), names=names)
+
+    def check(self, mark: StateMark) -> None:
+        """Raise `LostError` unless the current step starts from the state that the job knows of, or a later one."""
+        since, changed = mark
+        is_old_copy = self._found_round < changed and not self._settings.is_private  # that round depends on the data
+        if self._current.since != since or is_old_copy:
+            raise LostError(_LOST, _LOST)
 
     def store(self) -> None:
         """Store the state that the step leaves; raise `ClientError` if that is not possible."""

@@ -27,6 +27,7 @@ _OF_TRAINERS: Final = frozenset(
         Reason.MODEL_UNCHANGED,
         Reason.NON_FINITE_UPDATE,
         Reason.SCRIPT_FAULT,
+        Reason.STATE_LOST,
         Reason.STATE_NOT_STORABLE,
         Reason.UNSCALED,
     }

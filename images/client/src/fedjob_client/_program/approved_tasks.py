@@ -40,10 +40,10 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
     if task.round > mandate.analysis.rounds:
         yield f"round {task.round} is beyond the last one, {mandate.analysis.rounds}"
     if task.purpose is not Purpose.UPDATE:
-        compared_fields = {"question"}
+        compared_fields = {"question", "states"}
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
-        compared_fields = {"destination", "config", "seeds", "sum_rule", "sum_url", "queries"}
+        compared_fields = {"destination", "config", "seeds", "best_round", "sum_rule", "sum_url", "queries"}
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}

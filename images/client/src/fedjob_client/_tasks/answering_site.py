@@ -135,6 +135,8 @@ def evaluate_for(
     job: Loaded, site: SitePolicy, step: StepTask, model: LoadedModel, batch_size: int, parameters: Mapping[str, object]
 ) -> EvaluationView:
     """Run a job's own code for an evaluation."""
+    if mark := step.states.get(job.config.index):
+        job.keeper.check(mark)
     task = EvaluateTask(**step.about_model(), batch_size=batch_size, parameters=dict(parameters))
     evaluation = partial(evaluation_of, job, site=site, model=model, task=task)
     compares_with_local_model = job.config.baseline and task.base.round > 0

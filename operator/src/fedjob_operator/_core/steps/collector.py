@@ -150,6 +150,10 @@ class Collector(Generic[QuestionT, ResultT]):
         task = with_group_batches(self.context.job, pod, task.model_copy(update={"clients": tuple(clients)}))
         if task.origin:  # it names a model, so the client needs that model's order of columns
             task = with_columns(self.context, pod, task)
+            view = self.context.view(self._round)
+            if view and self.role is PodRole.CLIENT:
+                states = {client: view.states[client] for client in clients if client in view.states}
+                task = task.model_copy(update={"states": states})
         return AskClients(pod=pod, task=task)
 
     @property
