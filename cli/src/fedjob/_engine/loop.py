@@ -17,7 +17,7 @@ from fedjob._local.folder import RUNS, RunFolder
 from fedjob._observer import observer
 from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._adapters.local import JobFile, LocalPods, LocalSettings
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import FederatedJobStatus, has_ended
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.context import LOCAL
 from fedjob_operator._core.state.observed import Direction, Observed
@@ -80,8 +80,11 @@ async def execute(
         FedjobError: If the file of the job disappears, or ``spec.results`` keeps refusing the results.
     """
     folder = RunFolder(settings.folder)
+    is_training_over = False
 
     def on_status(job: FederatedJob, before: FederatedJobStatus) -> None:
+        nonlocal is_training_over
+        is_training_over = has_ended(job.status)
         on_change(job, before)
         _check_delivery(job.status, before, folder.path)
 
@@ -117,8 +120,9 @@ async def execute(
             raise
         finally:
             await pods.close()
+            if is_training_over:  # also if the run is interrupted while it delivers its results
+                for unmasked_update in folder.path.glob("clients/*/party-*/update*"):
+                    unmasked_update.unlink()
     if job is None:
         raise FedjobError(f"{folder.job_file} was removed while the job was running")
-    for unmasked_update in folder.path.glob("clients/*/party-*/update*"):
-        unmasked_update.unlink()
     return job

@@ -12,7 +12,7 @@ from fedjob._federation.folder import FederationFolder, find_folder
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._observer import warn
 from fedjob_operator._api.resolve import federation_of
-from fedjob_protocol._federation.routes import JOB_PATH
+from fedjob_operator._core.federation.announcements import deletion_path
 
 
 def withdraw(run: RunFolder) -> bool:
@@ -32,12 +32,11 @@ def delete_run(run: RunFolder) -> None:
         from fedjob._federation.hub import LocalHub  # noqa: PLC0415 - only for a federation
 
         withdraw(run)
-        job = run.load()
         try:
-            if job.status.federation and not job.status.federation.is_published:  # the hub has no results of it
-                LocalHub(federation).request("DELETE", JOB_PATH.format(job=job.metadata.uid), None)
+            if path := deletion_path(run.load()):
+                LocalHub(federation).request("DELETE", path, None)
         except FedjobError as error:
-            warn(f"warning: the sites may still list this job as paused: {error.message}")
+            warn(f"warning: the sites do not know that this job is deleted: {error.message}")
     run.delete()
 
 

@@ -23,6 +23,7 @@ from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, check_answer, send_
 from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.key_ids import has_ed25519
+from fedjob_operator._core.federation.announcements import deletion_path
 from fedjob_operator._core.federation.projects import failure_for_researcher, request_of
 from fedjob_operator._core.state.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
 from fedjob_operator._core.state.observed import SharedReport
@@ -97,15 +98,11 @@ class HttpHub:
                     await self._announce(job, Announce(term=last.term, analysis=last.analysis, state=JobState.PAUSED))
 
     async def forget(self, job: FederatedJob) -> None:
-        """Remove a deleted job from the hub before its lease ends, if the hub answers.
-
-        A job whose end is published stays there, so that sites which are offline still learn of it.
-        """
-        status = job.status.federation
-        if status and status.analysis and not status.is_published:
+        """Tell the hub that a job is deleted, if it answers."""
+        if path := deletion_path(job):
             with suppress(CallError, TimeoutError):
                 async with asyncio.timeout(FAREWELL_SECONDS):
-                    await self._call(job, "DELETE", JOB_PATH.format(job=job.metadata.uid))
+                    await self._call(job, "DELETE", path)
 
     async def _announce(self, job: FederatedJob, action: Announce) -> JobView:
         self._announced = action

@@ -124,6 +124,8 @@ class JobNotice(Answer):
     """The files that this site may fetch: the code if it accepts code, and the results if it has approved the job."""
     request: SignedRequest | None = Field(default=None, exclude_if=is_absent)
     """For a job of a project: who asks for it."""
+    drops_state: bool = False
+    """True if the job was deleted, and its ``retentionPolicy`` keeps no state."""
 
 
 class Notice(Answer):

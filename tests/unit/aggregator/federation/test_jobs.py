@@ -109,6 +109,15 @@ async def test_places_outlast_restart_and_absence_but_not_the_lease(hub):
     assert (await north.job()).state == "Failed"
 
 
+@pytest.mark.parametrize(("query", "drops_state"), [("", False), ("?dropState=true", True)])
+async def test_the_sites_hear_whether_a_deleted_job_keeps_its_state(hub, query, drops_state):
+    north, _ = await hub.sites("north", "south")
+    await hub.announce(BOTH)
+    await hub.call("DELETE", f"/v1/jobs/one{query}")
+    await hub.restart()
+    assert (await north.job()).drops_state is drops_state
+
+
 async def test_a_day_s_absence_of_sites_and_operator_needs_no_new_approval(hub):
     north, south = await hub.sites("north", "south")
     await hub.announce(BOTH)

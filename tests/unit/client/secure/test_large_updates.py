@@ -17,15 +17,18 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from fedjob_client._secure.folder import PartyFolder
 from fedjob_client._secure.inputs import Input
+from fedjob_client._secure.job import party_of
 from fedjob_client._secure.large_data import BLOCK_BYTES, LARGE_BYTES, InputLostError
 from fedjob_client._secure.party import Party
 from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._training.encoding import encode_update
+from fedjob_client.settings import Settings
 from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
 from fedjob_protocol._numerics.clipping import clipping
 from fedjob_protocol._numerics.seeds import training_seed
 from fedjob_protocol._numerics.sums import to_fixed
+from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE
 from fedjob_protocol._privacy.identities import IdentityKey, derived
 from fedjob_protocol._privacy.masks import Masks, masked_wide, second_key, wide_bytes
 from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
@@ -33,6 +36,7 @@ from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from tests.support.parties import SITES, examples_of, serving, update_of
 from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import running
+from tests.unit.client.builders import a_config
 
 BLOCK, LARGE = BLOCK_BYTES // 8, LARGE_BYTES // 8
 """In values."""
@@ -315,3 +319,34 @@ async def test_the_file_of_an_unfinished_upload_goes_with_its_round(tmp_path, te
 
 async def all_closed(files):
     await async_wait_until(lambda: all(file.closed for file in files), "the files of masked updates are gone")
+
+
+@pytest.mark.parametrize("size", [101, LARGE + BLOCK + 1])
+def test_a_pod_can_read_its_stored_update_only_with_the_secret_of_its_job(tmp_path, monkeypatch, size):
+    def folder_with(secret):
+        monkeypatch.setenv(IDENTITY_VARIABLE, secret)
+        return party_of(config, Settings(state_dir=tmp_path)).folder
+
+    def content(given):
+        return b"".join(given.blocks())
+
+    def stored_after(given):
+        folder_with("of this job").keep_update(given)
+        (file,) = (path for path in tmp_path.rglob("*") if path.is_file())
+        return file.read_bytes()
+
+    config = a_config(privacy={"secureAggregation": {}})
+    given = input_of(arrays_of_size(size, has_exact=True))
+    plain = content(given)
+    first = stored_after(given)
+
+    assert content(given) == content(folder_with("of this job").update(CONTEXT, None)) == plain
+    assert folder_with("of the next job").update(CONTEXT, None) is None
+    assert not [part for part in (plain[:32], plain[-32:], xxhash.xxh3_128_hexdigest(plain).encode()) if part in first]
+    assert stored_after(input_of(arrays_of_size(size, has_exact=True)))[-32:] != first[-32:]
+
+
+def test_an_update_that_was_stored_without_encryption_is_still_read(tmp_path):
+    given = input_of(arrays_of_size(101))
+    PartyFolder(tmp_path, tmp_path / "update").keep_update(given)
+    assert PartyFolder(tmp_path, tmp_path / "update", SECRET).update(CONTEXT, None).data == given.data

@@ -81,6 +81,7 @@ def job_routes(service: AdminService) -> APIRouter:
     router = APIRouter(tags=[OPENAPI_SECTION])
     wait = parameter("wait", "query", "Seconds to wait for another tag than `seen`, at most 60.")
     seen = parameter("seen", "query", "Tag of the last answer.", kind="string")
+    drop_state = parameter(routes.DROP_STATE, "query", "Whether the sites delete their state of it.", kind="boolean")
 
     @router.put(routes.JOB_PATH, **described(JobView, takes=Announcement, parameters=[JOB, wait, seen]))
     async def announce(request: Request) -> Response:
@@ -91,10 +92,10 @@ def job_routes(service: AdminService) -> APIRouter:
         next_view = service.announce(uid, announcement, tag, wait_seconds(request))
         return answer(await while_connected(request, next_view))
 
-    @router.delete(routes.JOB_PATH, **described_without_json(None, parameters=[JOB]))
+    @router.delete(routes.JOB_PATH, **described_without_json(None, parameters=[JOB, drop_state]))
     async def delete_job(request: Request) -> Response:
         """Forget a job. Its sites can still fetch its results, or learn that it has failed."""
-        service.delete(request.path_params["job"])
+        service.delete(request.path_params["job"], drops_state=request.query_params.get(routes.DROP_STATE) == "true")
         return Response(status_code=204)
 
     @router.put(routes.FILE_PATH, **described(JobView, body={"content": BYTES}, parameters=[JOB, FILE]))

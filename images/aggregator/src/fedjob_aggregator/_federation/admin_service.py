@@ -128,10 +128,10 @@ class AdminService:
         await wait_while(has_no_news, state.job_changed[uid], min(seconds, state.timing.lease_seconds / 2))
         return self.job(uid)
 
-    def delete(self, uid: str) -> None:
+    def delete(self, uid: str, *, drops_state: bool = False) -> None:
         """Forget a job, if it is known."""
         if job := self.state.jobs.get(uid):
-            self.state.save_job(job.delete(self.state.timing.wall_clock()))
+            self.state.save_job(job.delete(self.state.timing.wall_clock(), drops_state=drops_state))
             self.state.reconcile_jobs()
 
     async def close(self) -> None:

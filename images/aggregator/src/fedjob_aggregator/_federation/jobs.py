@@ -80,6 +80,8 @@ class HubJob:
     """True once its files are deleted. They stay listed for the operator, which would send them again."""
     is_deleted: bool = False
     """True if it is only kept for sites that have yet to hear of its end."""
+    drops_state: bool = False
+    """True if it was deleted with its volume, so that the sites' states cannot continue it."""
     request: SignedRequest | None = None
     """For a job of a project: the request that it serves."""
     objection: str = ""
@@ -243,9 +245,11 @@ class HubJob:
         keeps_results = state is JobState.COMPLETE or pauses_before_end
         return job if keeps_results else _without_results(job)
 
-    def delete(self, now: datetime) -> "HubJob":
+    def delete(self, now: datetime, *, drops_state: bool = False) -> "HubJob":
         """Hide it from the coordinator, and end it for the sites."""
         job = self if self.has_ended else self.enter(JobState.FAILED, "the coordinator has deleted the job", now)
+        if drops_state:  # counts as a change, so that the sites are notified even of an old job
+            job = replace(job, drops_state=True, changed_at=now)
         return replace(job, is_deleted=True)
 
     def decide(self, site: str, decision: Decision, members: Membership) -> "HubJob":

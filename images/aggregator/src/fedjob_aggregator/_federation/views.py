@@ -56,6 +56,7 @@ def job_notices(jobs: Iterable[HubJob], site: str, members: Membership, *, accep
             member_pass=site_credential(members, site, job) if job.runs_at(site, members) else None,
             files=job.files_for(site, members, accepts_code=accepts_code),
             request=job.request,
+            drops_state=job.is_deleted and job.drops_state,
         )
         for job in listed(site_jobs, owed)
     )

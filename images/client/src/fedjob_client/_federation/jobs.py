@@ -15,12 +15,13 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from itertools import product
 from pathlib import Path
 from typing import Final
 
 from fedjob_client._federation.approval.assessment import AWAITS_HUB
 from fedjob_client._federation.approval.desk import Desk
-from fedjob_client._federation.approval.records import DECISION_FILE
+from fedjob_client._federation.approval.records import DECISION_FILE, JobStore
 from fedjob_client._federation.folder import AgentFolder, read_record, write_record
 from fedjob_client._federation.members import LOG_FILE, MANDATE_FILE, Launch
 from fedjob_client._federation.own_key import OwnKey
@@ -33,6 +34,7 @@ from fedjob_client._policy.mandate import STATE_PREFIX, UPDATE_FILE, Mandate, st
 from fedjob_client._policy.member_wait import read_wait, store_wait
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._training.baseline_files import ALONE
 from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
 from fedjob_protocol._federation.routes import MEMBERS_ROOT
 from fedjob_protocol._federation.site_api import MAX_JOBS, JobNotice
@@ -41,6 +43,9 @@ from fedjob_protocol._runtime.process import utc_now
 ENDED: Final = frozenset({JobState.COMPLETE, JobState.FAILED})
 UNLISTED_TIME: Final = timedelta(days=90)
 """How long a job that the hub does not list may still be resumed. A hub lists only its latest jobs."""
+_TRAINER_STATE: Final = "trainer-[0-9]*-[01].state*"
+_STATE_FILES: Final = (_TRAINER_STATE, f"{ALONE}/{_TRAINER_STATE}", "state-[0-9]*.zip*", "memory/*.safetensors")
+"""The files in a client's folder that only serve further rounds. All others may be results of the site."""
 INVALID_POLICY: Final = "the site's policy is not valid; the log of its agent has the cause"
 
 
@@ -72,8 +77,8 @@ class SiteJobs:
         self._status = StatusLog()
         self._settled: dict[str, _Settled] = {}
         """The listed jobs that have ended and need nothing more, so that a poll does not read their files again."""
-        self._tidied: dict[str, JobState | None] = {}
-        """The jobs with nothing left to delete, each with its state at that time."""
+        self._tidied: dict[str, JobNotice | None] = {}
+        """The jobs with nothing left to delete, each with its notice at that time."""
         self._audited_waits: dict[str, set[str]] = {}
         """By job: the decisions with a pod's wait that are in the audit log. A pod may wait anew in each round."""
         for job_folder in folder.jobs.glob("*/"):
@@ -97,21 +102,23 @@ class SiteJobs:
         return review
 
     def tidy(self, jobs: Sequence[JobNotice], running: Collection[str]) -> None:
-        """Delete the unmasked updates of ended jobs, and the folders of old jobs that were neither read nor run."""
-        states = {job.uid: job.state for job in jobs}
+        """Delete what ended or deleted jobs do not need, and the folders of old jobs that were neither read nor run."""
+        notices = {job.uid: job for job in jobs}
         never_run = []
         for folder in self._folder.jobs.glob("*/"):
             uid = folder.name
-            state = states.get(uid)
-            if uid in self._tidied and self._tidied[uid] is state:
+            notice = notices.get(uid)
+            if uid in self._tidied and self._tidied[uid] == notice:
                 continue
             self._tidied.pop(uid, None)
             if uid in running:
                 continue
-            if state in ENDED:
+            if notice and notice.state in ENDED:
                 self._close(folder)
-                self._tidied[uid] = state
-            elif state is None:  # the hub does not list it
+                if notice.drops_state:
+                    self._drop_state(uid)
+                self._tidied[uid] = notice
+            elif notice is None:  # the hub does not list it
                 is_abandoned = folder.stat().st_mtime < (utc_now() - UNLISTED_TIME).timestamp()
                 if is_abandoned:
                     self._close(folder)
@@ -119,7 +126,7 @@ class SiteJobs:
                 if not has_run:
                     never_run.append(folder)
                 elif not (folder / MANDATE_FILE).exists():
-                    self._tidied[uid] = state
+                    self._tidied[uid] = None
         never_run.sort(key=lambda path: path.stat().st_mtime)
         for folder in never_run[:-MAX_JOBS]:  # all but the newest
             if not self._desk.was_read(folder.name):
@@ -137,6 +144,17 @@ class SiteJobs:
             if mandate.project and not (config.model.exclude or config.baseline):
                 shutil.rmtree(state, ignore_errors=True)
         (job / MANDATE_FILE).unlink(missing_ok=True)
+
+    def _drop_state(self, uid: str) -> None:
+        """Delete the state of a job that has run here, also in the copies of its earlier runs."""
+        store = JobStore(self._folder)
+        record = store.read(uid)
+        if record is None or record.start is None:
+            return
+        copies = [store.earlier_state(uid, run) for run in range(1, record.run)]
+        for folder, pattern in product([self._folder.state_dir / record.start.state, *copies], _STATE_FILES):
+            for file in folder.glob(f"client-*/{pattern}"):
+                file.unlink()
 
     def _review_open(self, job: JobNotice, policy: SitePolicy | None, trust: KeyTrust, review: JobsReview) -> None:
         if policy is not None:

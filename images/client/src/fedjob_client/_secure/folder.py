@@ -5,7 +5,10 @@
   could compute D. The file has a line for each, such as ``Update 3 sha256:...``, which is on the disk before the party
   reveals anything.
 - Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
-  by the integers. A large update is read from there, and no longer held in memory. It ends with the job.
+  by the integers. A large update is read from there instead of from memory. It is deleted when the job ends.
+
+A pod cannot tell the deletion of its job from a restart, and its claim may be kept. So it encrypts its update under a
+secret that is deleted with the job.
 
 A stored update is reused only if its context and its terms still match.
 """
@@ -14,13 +17,14 @@ import errno
 import os
 import re
 import secrets
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cached_property, partial
 from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final, Literal
 
 import xxhash
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from filelock import FileLock
 from pydantic import Field, ValidationError
 
@@ -28,6 +32,7 @@ from fedjob_client._secure.inputs import Input
 from fedjob_client._secure.large_data import BLOCK_BYTES, LARGE_BYTES, InputLostError, LargeData
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy.identities import derived
 from fedjob_protocol._privacy.settings import Spending
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.aggregator_api import TrainingReport
@@ -54,6 +59,8 @@ class _UpdateHeader(Message):
     checksum: str
     wide_bytes: int = 0
     reports: dict[int, TrainingReport] = Field(default={})
+    salt: str | None = None
+    """Set if the integers are encrypted. It gives each file a key of its own."""
 
 
 def kept_secret(folder: Path) -> bytes:
@@ -89,9 +96,10 @@ def remedy_for_folder(error: OSError) -> str:
 
 
 class PartyFolder:
-    """The files of one party in one job. Methods raise `OSError`."""
+    """The files of one party in one job; with a ``secret``, its update is encrypted. Methods raise `OSError`."""
 
-    def __init__(self, path: Path, update_file: Path) -> None:
+    def __init__(self, path: Path, update_file: Path, secret: bytes = b"") -> None:
+        self._secret = secret
         self._seals_file = path / "seals"
         self._update_file = update_file
         self._kept_context: str | None = None
@@ -127,22 +135,25 @@ class PartyFolder:
 
     def keep_update(self, given: Input) -> None:
         """Make the input of a training durable, since another training might give other bits."""
+        salt = secrets.token_hex(16) if self._secret else None
+        key = self._key(salt)
         header = _UpdateHeader(
             context=given.context,
             terms=given.terms,
             examples=dict(given.examples),
             form=given.form,
             spending=given.spending,
-            checksum=_checksum(given.data),
+            checksum=_checksum(given.data, key),
             wide_bytes=given.wide_bytes,
             reports=dict(given.reports),
+            salt=salt,
         )
         first_line = header.model_dump_json(exclude_defaults=True).encode() + b"\n"
         self._kept_context = None  # after an error, the file may have either input
-        write_durably(self._update_file, chain([memoryview(first_line)], given.blocks()))
+        write_durably(self._update_file, chain([memoryview(first_line)], map(_cipher(key), given.blocks())))
         self._kept_context = given.context
         if isinstance(given.data, LargeData):
-            given.data.read_from(partial(_stored_blocks, self._update_file, len(first_line), given.array_bytes))
+            given.data.read_from(partial(_stored_blocks, self._update_file, len(first_line), given.array_bytes, key))
 
     def delete_update(self) -> None:
         """Delete the stored input, and a part of one that a crash has left."""
@@ -161,7 +172,7 @@ class PartyFolder:
                 if (header.context, header.terms) != (context, terms):
                     return None
                 data = self._data_after(header, stream)
-            if _checksum(data) != header.checksum:
+            if _checksum(data, self._key(header.salt)) != header.checksum:
                 return None
         except (OSError, ValidationError, InputLostError):
             return None
@@ -176,15 +187,20 @@ class PartyFolder:
             reports=header.reports,
         )
 
+    def _key(self, salt: str | None) -> bytes | None:
+        return derived(self._secret, f"update/{salt}") if salt else None
+
     def _data_after(self, header: _UpdateHeader, stream: BinaryIO) -> bytes | LargeData:
         """Return the rest of the update's file. Large integers stay on disk."""
+        key = self._key(header.salt)
         begin = stream.tell()
         array_bytes = os.fstat(stream.fileno()).st_size - begin - header.wide_bytes
         if header.form != "array" or array_bytes <= LARGE_BYTES:
-            return stream.read()
-        stored = partial(_stored_blocks, self._update_file, begin, array_bytes)
+            return bytes(_cipher(key)(memoryview(stream.read())))
+        stored = partial(_stored_blocks, self._update_file, begin, array_bytes, key)
         stream.seek(begin + array_bytes)
-        return LargeData(stored, array_bytes, stream.read(), is_stored=True)
+        wide = _cipher(key, array_bytes)(memoryview(stream.read()))
+        return LargeData(stored, array_bytes, bytes(wide), is_stored=True)
 
     @cached_property
     def _seals(self) -> dict[str, str]:
@@ -205,12 +221,25 @@ class PartyFolder:
         return seals
 
 
-def _checksum(data: bytes | LargeData) -> str:
-    return data.checksum() if isinstance(data, LargeData) else xxhash.xxh3_128_hexdigest(data)
+def _checksum(data: bytes | LargeData, key: bytes | None) -> str:
+    """Return the checksum of an update. Without the key of an encrypted one, it confirms no guess."""
+    plain = data.checksum() if isinstance(data, LargeData) else xxhash.xxh3_128_hexdigest(data)
+    return derived(key, plain).hex() if key else plain
 
 
-def _stored_blocks(file: Path, begin: int, size: int) -> Iterator[memoryview]:
+def _cipher(key: bytes | None, offset: int = 0) -> Callable[[memoryview], memoryview]:
+    """Return the function that encrypts or decrypts the blocks of an update in order, from an offset on."""
+    if key is None:
+        return memoryview
+    counter, skipped = divmod(offset, 16)
+    stream = Cipher(algorithms.AES(key), modes.CTR(counter.to_bytes(16))).encryptor()
+    stream.update(bytes(skipped))
+    return lambda block: memoryview(stream.update(block))
+
+
+def _stored_blocks(file: Path, begin: int, size: int, key: bytes | None) -> Iterator[memoryview]:
     """Yield a range of a file. It is open only meanwhile, since Windows cannot replace an open file."""
+    decrypted = _cipher(key)
     try:
         with file.open("rb") as stream:
             stream.seek(begin)
@@ -219,6 +248,6 @@ def _stored_blocks(file: Path, begin: int, size: int) -> Iterator[memoryview]:
                 block = stream.read(wanted)
                 if len(block) != wanted:
                     raise InputLostError("has been cut short in its state folder")
-                yield memoryview(block)
+                yield decrypted(memoryview(block))
     except OSError as error:
         raise InputLostError(f"cannot be read from its state folder: {error.strerror}") from error

@@ -143,8 +143,9 @@ def party_of(config: ClientConfig, settings: Settings) -> Party | None:
         identity = site_identity(root)
     else:
         path = root / config.job_uid / f"party-{config.index}"
-        folder = PartyFolder(path, path / "update")
-        identity = _pod_identity(path)
+        pod_secret = os.environ.get(IDENTITY_VARIABLE, "").encode()  # a local process has none
+        folder = PartyFolder(path, path / "update", pod_secret)
+        identity = IdentityKey(pod_secret or kept_secret(path))
     rule = settings.site.require.secure_aggregation
     if rule is not None:
         _check_job(config, rule, identity)
@@ -158,12 +159,6 @@ def _member_folder(root: Path, config: ClientConfig, site: SitePolicy) -> PartyF
     mandate = mandate_of(site)
     state = root / state_name(mandate.analysis.config) if mandate else root
     return PartyFolder(seals, state / UPDATE_FILE)
-
-
-def _pod_identity(folder: Path) -> IdentityKey:
-    """Return the keys of a client that the operator has started: from its environment, or else from its folder."""
-    secret = os.environ.get(IDENTITY_VARIABLE)
-    return IdentityKey(secret.encode() if secret else kept_secret(folder))
 
 
 def _check_job(config: ClientConfig, rule: SecureRule, identity: IdentityKey) -> None:

@@ -62,7 +62,8 @@ from fedjob_operator._ports import CallError, UnreadableJobError
 from fedjob_protocol._codes.errors import FedJobError, shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import FederationView, HubAccess, Members
-from fedjob_protocol._federation.routes import FEDERATION_PATH, SITES_PATH
+from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.routes import FEDERATION_PATH, JOB_PATH, SITES_PATH
 
 log = logging.getLogger(__name__)
 LOOK_SECONDS: Final = 5.0
@@ -96,6 +97,8 @@ class HubKeeper:
         """It runs beside the passes, which tell it where the hub is."""
         self._checked: tuple[int, datetime] | None = None
         """The generation and the time at which claim, Secret, NetworkPolicy and Service were last all in place."""
+        self._compared_at: datetime | None = None
+        """The time at which the hub's paused jobs were last compared with those of the cluster."""
 
     async def reconcile(self) -> float | None:
         """Return the seconds until the next pass, or ``None`` if the Federation is gone; may raise `ApiError`."""
@@ -125,6 +128,7 @@ class HubKeeper:
             seen = await self._call(seen, access)
             if next_step(federation, seen, self.clock()) is HubStep.SET_MEMBERS:
                 seen = await self._call(seen, access, Members(names=federation.spec.members or ()))
+            await self._end_deleted_jobs(seen, access)
         has_projects = seen.view is not None and bool(seen.view.projects)
         self.requested_jobs.follow(objects, access if has_projects else None)
         try:
@@ -163,6 +167,18 @@ class HubKeeper:
             return replace(seen, view=parse_view(FederationView, raw))
         except CallError as error:
             return replace(seen, view=None, call_error=str(error))
+
+    async def _end_deleted_jobs(self, seen: HubObservation, access: HubAccess) -> None:
+        """End the jobs whose deletion has not reached the hub. Their sites would keep unmasked updates."""
+        now = self.clock()
+        paused = {job.uid for job in seen.view.jobs if job.state is JobState.PAUSED} if seen.view else set()
+        if not paused or (self._compared_at and now - self._compared_at < RECHECK):
+            return
+        self._compared_at = now
+        existing = {uid_of(document) for document in await self._api.list(JOBS, self._namespace)}
+        for uid in sorted(paused - existing):
+            with suppress(CallError):  # the next comparison repeats it
+                await call_peer(self.hubs.session, access, "DELETE", JOB_PATH.format(job=uid))
 
     async def _change_pod(self, step: HubStep | None, pod: Document | None, objects: HubObjects) -> None:
         if step not in (HubStep.CREATE_POD, HubStep.DELETE_POD):

@@ -11,9 +11,11 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
+from fedjob_operator._api.resolve import project_of
 from fedjob_operator._api.status import training_end
 from fedjob_operator._api.status_sites import JobFederation
-from fedjob_operator._api.types import ConditionType
+from fedjob_operator._api.types import ConditionType, WhenDeleted
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.needs import extra_seconds
 from fedjob_operator._core.state.actions import Action, Announce, ShareCode, ShareReport
 from fedjob_operator._core.state.conditions import is_suspended
@@ -26,6 +28,7 @@ from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import JobView
 from fedjob_protocol._federation.jobs import JobFile, JobState
+from fedjob_protocol._federation.routes import DROP_STATE, JOB_PATH
 
 REPORT_TIME: Final = timedelta(seconds=60)
 """Time after its end for which a job holds its sites, if its report is not ready."""
@@ -96,6 +99,18 @@ def is_publishing(context: Context) -> bool:
     if federation is None or not federation.analysis:  # the job was never announced
         return False
     return federation.is_published is None and context.seen.analysis is not None
+
+
+def deletion_path(job: FederatedJob) -> str | None:
+    """Return the path of the ``DELETE`` that tells the hub of a job's deletion; ``None`` if the sites need not know."""
+    federation = job.status.federation
+    if federation is None or not federation.analysis:
+        return None
+    path = JOB_PATH.format(job=job.metadata.uid)
+    is_retained = job.spec.aggregator.storage.retention_policy.when_deleted is WhenDeleted.RETAIN
+    if is_retained or project_of(job.spec):  # the sites delete the state of a project's job at its end
+        return None if federation.is_published else path
+    return f"{path}?{DROP_STATE}=true"
 
 
 def hub_needs_aggregator(context: Context) -> bool:

@@ -224,6 +224,26 @@ def test_the_states_of_ended_jobs_stay(site):
     assert all((site.path / state_name(job.config) / "client-0").exists() for job in jobs)
 
 
+def test_a_job_that_is_deleted_with_its_volume_takes_its_state_along_but_none_of_the_sites_results(site):
+    def files_after(**changes):
+        jobs.tidy([site.notice.model_copy(update=changes)], [])
+        return {file.relative_to(client).as_posix() for file in client.rglob("*") if file.is_file()}
+
+    site.edit(approval="Policy")
+    site.announce(analysis := an_analysis())
+    site.start()
+    client = site.path / state_name(analysis.config) / "client-0"
+    results = {"3.safetensors", "alone/model-3.safetensors", "notes.state"}
+    state = {"trainer-3-0.state.pod", "alone/trainer-3-0.state", "memory/3.safetensors", "state-3-0.zip"}
+    for name in results | state:
+        (client / name).parent.mkdir(parents=True, exist_ok=True)
+        (client / name).touch()
+    jobs = SiteJobs(site.folder, Desk(site.folder))
+
+    assert files_after(drops_state=True) == files_after(state=JobState.COMPLETE) == results | state
+    assert files_after(state=JobState.COMPLETE, drops_state=True) == results
+
+
 @pytest.mark.parametrize("key", ["ignore", "columns"])
 def test_a_job_cannot_confirm_withheld_names_by_repeating_the_policy(site, key):
     entry = {"offer": ["age", "ill"], "label": "ill", "classes": 2, "ignore": ["crp"], "columns": ["age", "crp", "ill"]}
