@@ -123,7 +123,7 @@ def job_warnings() -> str:
         "manifest has them. It does the same for `epochs`, `localSteps`, `batchSize`, `learningRate`, `optimizer`, "
         "`mixedPrecision`, `maxGradNorm` and `gradientAccumulation` if they differ from their defaults. Later, it "
         "checks only that a scheduled learning rate is read again. Copying or printing the settings counts as reading "
-        "them. An ignored setting fails the job with `SettingIgnored`, except under differential privacy.",
+        "them. An ignored setting fails the job with `SettingIgnored`.",
         "## Withheld warnings",
         "A warning can reveal something about the data. A job with differential privacy therefore withholds "
         "`ZeroUpdate` and `NotDeterministic`.",

@@ -32,7 +32,7 @@ INTERNAL: Final[Mapping[str, Sequence[str]]] = {
         *("BOOKKEEPING", "train_with", "module_in_evaluation"),
         *("tensor_fates", "describe_tensors", "convert_state_dict"),
     ),
-    "ClientContext": ("column_order", "shared_data", "process_checks"),
+    "ClientContext": ("column_order", "shared_data", "process_checks", "known_clients"),
     "Dataset": ("loaded", "loaded_test"),
     "Split": ("heading", "users_of"),
 }

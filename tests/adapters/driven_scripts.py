@@ -8,7 +8,7 @@ import pytest
 
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._reproducibility import library_seeds
-from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
+from fedjob_client._scripts.messages import Initialize, Launch, StepRequest, TakeReference
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
@@ -47,9 +47,10 @@ class OneClientJob:
             model=ModelConfig(name="own"),
             data=DataConfig(name="own"),
             device=Device.CPU,
+            known_clients=2,
         )
         self._step_pipe, writer = open_step_pipe()
-        launch = Launch(context=client, clients=2, folders=(), client_pid=os.getppid(), step_pipe=writer, **self._facts)
+        launch = Launch(context=client, folders=(), client_pid=os.getppid(), step_pipe=writer, **self._facts)
         link = _Link(self._requests(steps.split()))
         job_rounds = _session.job_rounds
         with pytest.MonkeyPatch.context() as patch, ExitStack() as stack, suppress(Killed):
@@ -72,6 +73,8 @@ class OneClientJob:
     def _requests(self, steps):
         self.ready = yield None
         self.models.setdefault(0, (yield Initialize()))
+        if (description := self.ready.model.description) and description.is_reference:
+            yield TakeReference(params=self.models[0])
         for step in steps:
             number = int(step[1:])
             if step.startswith("s"):

@@ -18,6 +18,11 @@ class Plain(TorchTrainer):
         return []
 
 
+class OwnRate(Plain):
+    def make_optimizer(self, parameters, config):
+        return torch.optim.SGD(parameters, lr=0.01)
+
+
 class Varied(TorchTrainer):
     """Has a convolution, a normalisation, dropout, a frozen and an unused layer, a buffer and class weights."""
 

@@ -260,8 +260,17 @@ def test_the_reference_of_dpo_is_the_model_of_init_from(preferences, lora):
     assert calm.results[1].metrics["loss"] == pytest.approx(np.log(2), abs=1e-4)
     assert calm.results[2].metrics["loss"] < np.log(2) - 1e-3
     assert new_job().run(own, "t1").run(own, "t2").outcome() == calm.outcome()
-    with pytest.raises(ScriptFaultError, match="let all clients train in round 1"):
-        new_job().run(own, "s1 t2")
+    assert new_job().run(own, "s1 t2").results[2].metrics["loss"] == pytest.approx(np.log(2), abs=1e-4)
+    evaluator = new_job()
+    evaluator.models, evaluator.kept = calm.models, {2: {}}
+    assert evaluator.run(own, "e2").evaluations[2].metrics["loss"] == calm.evaluations[2].metrics["loss"]
+
+
+@pytest.mark.slow
+def test_a_reference_that_is_used_before_the_loop_is_refused(preferences):
+    own, new_job = preferences(lora=False, precompute_ref_log_probs=True)
+    with pytest.raises(ScriptFaultError, match="precompute_ref_log_probs has used the reference"):
+        new_job().run(own, "t1")
 
 
 @pytest.mark.slow

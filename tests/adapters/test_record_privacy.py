@@ -46,6 +46,15 @@ def test_a_step_equals_that_of_the_built_in_model_but_for_the_noise(elsewhere, t
     assert built_in["w"].std() > 30 * 0.1 / 1437
 
 
+def unread(name, state):
+    return train_once(a_job(name, state), **ONE_STEP, epochs=2, proximalMu=1).report.unread
+
+
+@pytest.mark.parametrize(("name", "expected"), [("Plain", None), ("OwnRate", ("learning_rate",))])
+def test_an_optimizer_that_ignores_the_rate_is_reported(elsewhere, tmp_path, name, expected):
+    assert elsewhere(unread, name, tmp_path) == expected
+
+
 def test_equal_seeds_give_independent_noise_on_all_trained_tensors_and_no_others(elsewhere, tmp_path):
     first, second = elsewhere(updates, "Varied", tmp_path, range(2), {"noiseMultiplier": 100})
     assert {name for name in first if not first[name].any()} == {"weights", "net.6.weight", "net.6.bias"}

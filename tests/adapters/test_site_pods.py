@@ -1,7 +1,9 @@
 """PyTorch gives the same model in a site's training pod as in its process."""
 
+import numpy as np
 import pytest
 import yaml
+from safetensors.numpy import save_file
 
 from tests.adapters.tiny_bases import write_base
 from tests.integration.federation.jobs import training
@@ -28,6 +30,25 @@ class KeptAdam(TorchTrainer):
     def make_optimizer(self, parameters, config):
         return self.optimizer
 """
+COMPARING = """
+import copy, torch
+from types import SimpleNamespace
+from fedjob_client import script
+from fedjob_client.script._frameworks.reference import Reference
+
+model = torch.nn.Linear(1, 1, bias=False)
+other = copy.deepcopy(model).requires_grad_(False)
+unwrapping = SimpleNamespace(unwrap_model=lambda module: module)
+reference = Reference(SimpleNamespace(model=model, ref_model=other, accelerator=unwrapping, args=None))
+
+def evaluate():
+    return {"distance": (model.weight - other.weight).item(), "num_examples": 60}
+
+for epoch in script.rounds(model, keep=[reference], evaluate=evaluate):
+    model.weight.data += other.weight
+    epoch.report(num_examples=60)
+"""
+"""It has a reference as TRL's trainers do, and adds that to the model in each round."""
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +65,7 @@ def heart(tmp_path_factory, base):
         offline = {site: {"HF_HUB_OFFLINE": "1"} for site in SITES}
         options = "--base", f"{BASE}={base}"
         consortium.add_sites(dict.fromkeys(SITES), *options, data="scans", write=write, variables=offline)
-        write_files(consortium.home, {"kept.py": CLASS})
+        write_files(consortium.home, {"kept.py": CLASS, "comparing.py": COMPARING})
         yield consortium
 
 
@@ -72,6 +93,17 @@ def own_job(name, trainer, **spec):
 def test_a_trainer_class_on_images(heart):
     data = {"name": "scans", "parameters": {"classes": ["green", "red"]}}
     assert_pods_change_nothing(heart, own_job("class", "kept:KeptAdam", data=data), heart.approved)
+
+
+def test_each_new_pod_gets_the_model_of_init_from_as_its_reference(heart):
+    save_file({"weight": np.full((1, 1), 3, np.float32)}, heart.home / "start.safetensors")
+    model = {"name": "own", "initFrom": {"file": "start.safetensors"}}
+    document = own_job("reference", "comparing.py", model=model, rounds=3, evaluation={"modes": ["Clients"]})
+    heart.restart("north", {"idleSeconds": 0})
+    run = heart.approved(document)
+    heart.complete(run)
+    distances = [record.metrics["clients/distance"] for record in run.folder.rounds()[1:]]
+    assert distances == pytest.approx([3, 6, 9])
 
 
 def test_fine_tuning_with_a_base_from_a_folder(heart, base, monkeypatch):

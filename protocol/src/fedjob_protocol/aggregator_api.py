@@ -711,6 +711,7 @@ class Holdings(Answer):
     closed: int = -1
     """Last round in the leader's round log; -1 if there is none."""
     best: CheckpointInfo | None = None
+    initial: CheckpointInfo | None = None
     members: tuple[KnownMember, ...] = ()
 
 

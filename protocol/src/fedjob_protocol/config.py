@@ -216,7 +216,7 @@ class ClientConfig(Message):
     torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
     """For a script: the number of processes that ``torchrun`` starts; absent: plain Python runs it."""
     clients: int | None = Field(default=None, ge=1, le=1_000_000, exclude_if=is_absent)
-    """For a script: the number of client indices in the job. A member gets none, since it trains on all its data."""
+    """For own code: the number of client indices in the job. A member gets none, since it trains on all its data."""
     startup_seconds: int | None = Field(default=None, ge=1, exclude_if=is_absent)
     """For a script: the job's time limit for its start. A member gets none, since a change would void its approval."""
     has_origin: bool = Field(default=False, exclude_if=is_absent)

@@ -105,3 +105,31 @@ def test_killing_the_aggregator_neither_forgets_nor_repeats_a_charge(tmp_path, r
             (tmp_path / f"hold-{number}").unlink()
         assert live.finish() == 0, live.output
     assert_spent_exactly(live.folder)
+
+
+IGNORES_MU = """
+import numpy as np
+from fedjob_client.trainer import Update
+
+class Trainer:
+    def __init__(self, context):
+        assert context.clients == 3
+
+    def init(self, seed):
+        return {"w": np.zeros(2)}
+
+    def train(self, params, config):
+        return Update(delta={"w": np.ones(2)}, num_examples=1)
+"""
+
+
+@pytest.mark.parametrize(("strategy", "code"), [({}, 0), ({"name": "FedProx", "parameters": {"mu": 1}}, 1)])
+def test_an_ignored_setting_fails_the_job_and_no_other_is_logged(tmp_path, strategy, code):
+    (tmp_path / "own.py").write_text(IGNORES_MU)
+    group = {"name": "clients", "replicas": CLIENTS, "clientsPerPod": CLIENTS, "trainer": "own:Trainer"}
+    own = {"model": {"name": "own"}, "data": {"name": "own"}}
+    document = a_job(rounds=2, clientGroups=[group], strategy={"weighting": "Uniform", **strategy}, **own)
+    folder = run(tmp_path, document, code=code)
+    assert (folder.status().reason == Reason.SETTING_IGNORED) == bool(code)
+    unread = {item.unread for record in folder.rounds()[1:] for item in record.contributors}
+    assert unread == {("proximal_mu",) if code else None}

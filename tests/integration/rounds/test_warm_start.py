@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from fedjob import open as open_run
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol.aggregator_api import checkpoint_name
 from tests.support.outside import hand_started
@@ -57,6 +58,13 @@ def test_the_example_starts_from_the_best_model_of_the_first_job(first):
     best = params_of(first / "runs/first/aggregator" / checkpoint_name(before.best.round))
     assert initial.keys() == best.keys()
     assert all((initial[name] == best[name]).all() for name in best)
+
+
+def test_the_output_and_the_report_name_the_run_and_the_round(first):
+    file = second(first, federatedJob={"name": "first", "checkpoint": "Final"})
+    done = fedjob("run", file, "--dir", "runs/named", cwd=first)
+    assert "the initial model is that of round 3 of the run first" in done.stdout + done.stderr
+    assert "from the model of round 3 of the run first." in open_run(first / "runs/named").report().methods
 
 
 def newest_of(folder):

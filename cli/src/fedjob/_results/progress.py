@@ -68,6 +68,8 @@ def notices(job: FederatedJob, before: FederatedJobStatus) -> list[str]:
     status = job.status
     known = {_without_tallies(line) for line in _findings(before)}
     lines = [line for line in _findings(status) if _without_tallies(line) not in known]
+    if status.origin and not before.origin:
+        lines.append(f"the initial model is that of {status.origin.source}")
     is_unusual = status.phase not in TERMINAL and status.reason and status.reason not in ROUTINE
     if is_unusual and _has_news(job, before):
         lines.append(f"{status.phase}: {status.message}")

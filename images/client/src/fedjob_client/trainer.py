@@ -21,7 +21,7 @@ from fedjob_client._datasets.registry import load_dataset
 from fedjob_client._datasets.shared import Results, SharedData, Value
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.errors import ClientError, DataError, TrainerError, one_line
+from fedjob_client.errors import ClientError, DataError, TrainerError, _MisuseError, one_line
 from fedjob_protocol._numerics.seeds import pass_seed
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
@@ -182,6 +182,16 @@ class ClientContext:
     """For a single client with ``training.vectorize``: the cached results of `once`."""
     same_rows: str | None = field(default=None, repr=False, compare=False)
     """The error of `load_data`, if other clients would get the same rows."""
+    known_clients: int = field(default=1, repr=False, compare=False)
+
+    @property
+    def clients(self) -> int:
+        """The number of client indices, to divide common data. At a site, reading it raises `TrainerError`."""
+        if self.is_member:  # with a large number, a server could get the update of a single patient
+            raise _MisuseError(
+                "a site trains on all its data, so its code cannot read the context's clients; read all of data_path()"
+            )
+        return self.known_clients
 
     def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
         """Return the result of ``compute``, which runs only once for all clients that share a process."""

@@ -83,6 +83,8 @@ class ModelSize(Answer):
     """Size of a checkpoint, which has 4 bytes for each parameter."""
     has_halves: Bool = False
     """True if clients may hold and transfer tensors in 16 bits."""
+    keeps_initial: Bool | None = None
+    """True if the model of round 0 is kept, since it is the reference of the training, as for DPO."""
 
 
 class Origin(Answer):
@@ -100,6 +102,12 @@ class Origin(Answer):
     """Path of the checkpoint if it is on the same machine; otherwise the other job's aggregator serves it."""
     columns: CsvColumns | None = None
     """The columns of that model, for the dataset `csv`."""
+
+    @property
+    def source(self) -> str:
+        """The round and the job in words; on one machine, the job's run, of which there may be several."""
+        parts = (self.path or "").replace("\\", "/").split("/")  # RUN/aggregator/checkpoints/FILE
+        return f"round {self.round} of the " + (f"run {parts[-4]}" if len(parts) > 3 else f"job {self.job}")
 
 
 class Recovery(Answer):

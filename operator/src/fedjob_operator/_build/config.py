@@ -110,7 +110,7 @@ def client_config(
         job_data=declared_paths(spec) if trainer_path and runs_own_code(spec, group) else (),
         args=group.args or (),
         torchrun_processes=group.torchrun_processes,
-        clients=len(client_indices(job.status.layout)) if starts_script else None,
+        clients=len(client_indices(job.status.layout)) if group.trainer and not is_member else None,
         startup_seconds=spec.startup_deadline_seconds if starts_script else None,
         has_origin=is_script(group.trainer) and spec.model.init_from is not None,
         device=Device.AUTO if is_evaluator and group.device is Device.GPU else group.device,  # it may have no GPU

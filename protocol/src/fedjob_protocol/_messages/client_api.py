@@ -91,8 +91,9 @@ class TrainTask(ModelTask):
 
     config: TrainingConfig
     destination: Destination
+    must_read: tuple[Name, ...] = ()
     best_round: RoundNumber | None = None
-    """As in `StepTask`."""
+    """Both as in `StepTask`."""
 
     @property
     def settings(self) -> object:

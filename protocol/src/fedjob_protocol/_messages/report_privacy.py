@@ -18,6 +18,7 @@ ALWAYS_TOLD: Final[frozenset[str]] = frozenset(
         "spending",
         "state_since",  # with noise, every client that may have a state sends it
         "train_seconds",
+        "unread",  # the names of ignored settings; with noise, only those that fail the job
     }
 )
 """Facts about the process and its setup, which differential privacy does not hide."""
@@ -25,7 +26,6 @@ TOLD_WITHOUT_NOISE: Final[frozenset[str]] = frozenset(
     {
         "data_fingerprint",
         "state_rounds",
-        "unread",  # the names of settings that the trainer has ignored
         Notice.DATA_CHANGED,
         Notice.NOT_DETERMINISTIC,
         Notice.SECRET_NOISE,

@@ -58,6 +58,8 @@ class ModelDescription(Answer):
     """For PyTorch: whether model and constants are a whole state dict, a part of it, or an adapter of PEFT."""
     adapter_config: FreeForm | None = Field(default=None, exclude_if=is_absent)
     """The content of ``adapter_config.json``, if the model is an adapter."""
+    is_reference: bool = Field(default=False, exclude_if=is_absent)
+    """True if every step compares with the initial model, as DPO does. The job then keeps that model."""
 
     @property
     def metadata(self) -> dict[str, str]:

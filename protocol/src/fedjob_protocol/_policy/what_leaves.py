@@ -394,6 +394,7 @@ def _update(facts: JobAtSite) -> Iterator[str]:
     if is_script(facts.job.trainer) and not facts.privacy.differential:
         names = "" if facts.privacy.secure_aggregation else ", and the names of up to three"
         yield f"whether the script has created constant tensors with other values than the initial model's{names}"
+    if is_script(facts.job.trainer):
         yield "whether the script trains or evaluates other weights than the job's model, or forgets a schedule"
 
 

@@ -38,6 +38,8 @@ class StepTask(Message):
     clients: Clients
     origin: ModelOrigin | None = None
     """The model that the step starts from, or measures."""
+    initial: ModelOrigin | None = Field(default=None, exclude_if=is_absent)
+    """The model of round 0, if the training compares with it."""
     columns: Names | None = None
     """For ``csv``: the order of the model's features, as hashes of their names."""
     masked_attempt: int | None = Field(default=None, ge=1)
@@ -52,6 +54,8 @@ class StepTask(Message):
     """From round 1."""
     seeds: dict[ClientIndex, Seed] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """From round 1, by client: the seed that replaces that of the config."""
+    must_read: tuple[Name, ...] = Field(default=(), max_length=16)
+    """With differential privacy: the settings that fail the job if they are not read. No others are reported."""
     best_round: RoundNumber | None = None
     """The round of the best model so far, if clients have models of their own. They keep theirs of that round."""
     states: dict[ClientIndex, StateMark] = Field(default={}, max_length=MAX_PARTICIPANTS)
@@ -83,6 +87,8 @@ class StepTask(Message):
     def _consistent(self) -> Self:
         if len(set(self.clients)) < len(self.clients):
             raise ValueError("a client is listed twice")
+        if self.initial and not (self.base and self.initial.digest):
+            raise ValueError("only a step on a committed model has an initial one, and that needs its digest")
         is_round = self.question is None
         problem = self._round_problem() if is_round else self._statistic_problem()
         if problem:
@@ -130,6 +136,11 @@ class StepTask(Message):
         if origin.token is not None:  # only another job's model comes with a token
             return None
         return ModelReference(round=origin.round, digest=origin.digest)
+
+    @property
+    def references(self) -> tuple[str | None, ...]:
+        """The digest of `initial`, if there is one. The answers depend on it as they do on the `base`."""
+        return (self.initial.digest,) if self.initial else ()
 
     def with_clients_of(self, earlier: "StepTask") -> "StepTask":
         """Return this task with the clients of another request in the same attempt, if hosts share the round.
@@ -185,7 +196,7 @@ class StepTask(Message):
     def settings(self) -> object:
         """All that the answers depend on besides job, round and model."""
         signed_by_parties = (self.base, self.columns, self.agreed_rule) if self.masked_attempt else None
-        return self.purpose, self.question, self.config, self.seed, self.preparation, signed_by_parties
+        return self.purpose, self.question, self.config, self.seed, self.preparation, self.references, signed_by_parties
 
 
 class ClientAnswer(Answer):

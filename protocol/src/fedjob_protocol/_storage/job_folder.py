@@ -28,7 +28,7 @@ from fedjob_protocol.aggregator_api import (
     checkpoint_name,
     state_name,
 )
-from fedjob_protocol.wire import Message
+from fedjob_protocol.wire import Message, is_absent
 
 FORMAT: Final = 2
 """The format that this version writes. The files of format 1 are valid in it, so only the number is raised."""
@@ -58,6 +58,8 @@ class FolderManifest(Message):
     committed: CheckpointInfo | None = None
     previous: CheckpointInfo | None = None
     best: CheckpointInfo | None = None
+    initial: CheckpointInfo | None = Field(default=None, exclude_if=is_absent)
+    """Round 0, if it is the reference of the clients' training."""
     pending: RoundRecord | None = None
     """Record of the committed round; moves to the round log once it is complete."""
     stamp: int = 0

@@ -9,6 +9,7 @@ import pytest
 
 from fedjob_aggregator._replication.follower import PeerError, ReplicaStore, open_replica
 from fedjob_aggregator._storage.disk import Disk
+from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol.aggregator_api import Holdings, RoundLog
 from tests.unit.aggregator.storage.test_checkpoints import TENSORS, a_record
 
@@ -70,12 +71,13 @@ class LocalPeer:
             record=store.record,
             closed=store.log.last_round,
             best=store.manifest.best,
+            initial=store.manifest.initial,
         )
 
 
-def commit(store, number, value, *, best=False, close=True):
+def commit(store, number, value, *, best=False, close=True, **fields):
     data = np.full(1000, value, np.float32).view(np.uint8).data
-    record = store.commit(number, TENSORS, iter([data]), lambda info: a_record(info, expects_evaluation=True))
+    record = store.commit(number, TENSORS, iter([data]), lambda info: a_record(info, expects_evaluation=True, **fields))
     if close:
         store.keep(record.model_copy(update={"best": best, "metrics": {"accuracy": 0.5}}))
 
@@ -160,6 +162,20 @@ def test_after_a_crash_at_any_operation_the_folder_opens_and_is_copied_again(ini
         if not crashed:
             return
     raise AssertionError("a copy takes more than 200 operations")
+
+
+@pytest.mark.parametrize("is_reference", [True, False])
+def test_round_0_stays_at_leader_and_standby_if_it_is_the_reference(is_reference, tmp_path):
+    with standby_store(tmp_path / "leader") as leader:
+        leader.claim("job", 2)
+        commit(leader, 0, 0, description=ModelDescription(is_reference=is_reference))
+        for number in range(1, ROUNDS):
+            commit(leader, number, number)
+        copy(a_folder(tmp_path / "standby"), leader)
+    for name in ("leader", "standby"):
+        with standby_store(tmp_path / name) as store:
+            assert (store.find("0") is not None) == is_reference
+            assert (store.staging_folder / "round-000000.safetensors").exists() == is_reference
 
 
 def test_a_standby_keeps_the_best_model_that_its_leader_lost(leader, tmp_path):

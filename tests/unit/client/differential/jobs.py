@@ -5,6 +5,7 @@ from typing import Any
 
 import numpy as np
 
+from fedjob_client._instrumentation.watched_settings import TRAINING_FIELDS
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SiteFile, SitePolicy
@@ -62,7 +63,9 @@ def base_of(job: Loaded) -> LoadedModel:
 
 
 def train_once(job: Loaded, base: LoadedModel | None = None, **training: Any) -> EncodedUpdate:
-    task = TrainTask.model_validate(MODEL_TASK | {"config": training, "destination": DESTINATION})
+    task = TrainTask.model_validate(
+        MODEL_TASK | {"config": training, "destination": DESTINATION, "mustRead": TRAINING_FIELDS}
+    )
     return train_for(job, job.trainer, base or base_of(job), 1, task, TrainingProgress())
 
 

@@ -70,7 +70,9 @@ def test_masks_hide_all_about_an_update_and_noise_all_that_may_depend_on_data():
     assert disclosed(report, None) == report
     masked = disclosed(report, Privacy(secure_aggregation={}))
     assert masked == TrainingReport(train_seconds=2, notices=("SecretNoise",), unread=DATA)
-    assert disclosed(report, Privacy(secure_aggregation={}, differential=noise)) == TrainingReport(train_seconds=2)
+    assert disclosed(report, Privacy(secure_aggregation={}, differential=noise)) == TrainingReport(
+        train_seconds=2, unread=DATA
+    )
 
 
 def test_held_out_examples_count_once_the_trainer_has_read_them():

@@ -244,9 +244,12 @@ class ReplicaStore(CheckpointStore):
         record = holdings.record
         if newest is None or record is None:
             if self.newest is not None:
-                self._replace(log_ends=-1, committed=None, previous=None, pending=None, best=None)
+                self._replace(log_ends=-1, committed=None, previous=None, pending=None, best=None, initial=None)
             return
         self._drop_other_rounds(peer, record, closed=holdings.closed)
+        if holdings.initial not in (None, self.manifest.initial):  # first, since any holder of a round may lead
+            self._copy_files(peer, holdings.initial)
+            self._replace(initial=holdings.initial)
         before = self.manifest.committed
         if before is None or before.round < newest.round:
             info = CheckpointInfo(round=newest.round, digest=newest.digest, parent=newest.parent, bytes=holdings.bytes)

@@ -263,6 +263,7 @@ class Replica:
             record=self.store.record,
             closed=self.store.log.last_round,
             best=manifest.best,
+            initial=manifest.initial,
         )
 
     def is_equal(self, progress: Progress) -> bool:

@@ -136,7 +136,7 @@ class CheckpointStore:
         manifest = self.manifest
         if which == "best":
             return manifest.best
-        kept = (manifest.committed, manifest.previous, manifest.best)
+        kept = (manifest.committed, manifest.previous, manifest.best, manifest.initial)
         return next((info for info in kept if info is not None and str(info.round) == which), None)
 
     def open(self, name: str) -> IO[bytes]:
@@ -270,7 +270,12 @@ class CheckpointStore:
         digest, total_bytes = self._write(checkpoint_name(round_number), tensors, metadata, data, watch)
         info = CheckpointInfo(round=round_number, digest=digest, parent=parent, bytes=total_bytes)
         record = make_record(info)
-        self._update_manifest(committed=info, previous=committed, pending=record, stamp=self.manifest.term)
+        initial = self.manifest.initial
+        if round_number == 0:
+            initial = info if record.description and record.description.is_reference else None
+        self._update_manifest(
+            committed=info, previous=committed, initial=initial, pending=record, stamp=self.manifest.term
+        )
         self.tensors = tensors
         self._inherited = (digest, inheritable(metadata))
         self._prune()
@@ -330,7 +335,7 @@ class CheckpointStore:
     def _drop_damaged(self) -> None:
         """Forget older checkpoints that are damaged: only the newest is required."""
         committed = self.manifest.committed
-        for name in ("previous", "best"):
+        for name in ("previous", "best", "initial"):
             info: CheckpointInfo | None = getattr(self.manifest, name)
             if info is None or info == committed:
                 continue
@@ -362,7 +367,7 @@ class CheckpointStore:
         """Remove files that the manifest does not name: old checkpoints and leftovers of crashes."""
         kept = {
             name(info.round)
-            for info in (self.manifest.committed, self.manifest.previous, self.manifest.best)
+            for info in (self.manifest.committed, self.manifest.previous, self.manifest.best, self.manifest.initial)
             if info is not None
             for name in (checkpoint_name, state_name)
         }

@@ -59,6 +59,7 @@ def check_buffers(config: ClientConfig, base: Params, training: TrainingConfig) 
     print(f"buffers: training {config.name}, to see whether it creates the same constants", flush=True)  # noqa: T201 - the output of the command
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         job = JobLoader(config, trial_settings(Path(folder))).load(config)
+        job.take_initial(base)
         try:
             job.call(config.index, lambda job: delta_in_round(job, base, training, 1), step=(1, 0))
         finally:

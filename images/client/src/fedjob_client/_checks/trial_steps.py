@@ -30,7 +30,6 @@ from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -129,6 +128,7 @@ def _call_trainer(
     """Return the initial model, and the digest of an update."""
     index = job.config.index
     base = job.call(index, partial(_init, results), step=(0, 0))
+    job.take_initial(base)
     with watching_globals(own_modules(job.config)) as first:
         delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     if idle := idle_gpus(job.config, job.trainer):
@@ -140,7 +140,7 @@ def _call_trainer(
     if callable(getattr(job.trainer, "evaluate", None)) and not needs_no_evaluate:
         after = after_update(base, delta)
         if problem := job.call(index, partial(_evaluate, results, after, training, options), step=(1, 1)):
-            _evaluate_as_evaluator(results, after, training, options, problem)
+            _evaluate_as_evaluator(results, base, after, training, options, problem)
     is_quick_to_repeat = results["seconds"] <= MAX_REPEATED_SECONDS
     if script:
         results |= check_script(job, base, delta, training, options)
@@ -174,8 +174,10 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watch
             "restart would change the model; add all that a training changes, such as generators and schedulers"
         )
     has_own_loop = differential(job.config.privacy, PrivacyUnit.RECORD)
-    if watches_globals and not has_own_loop and not nondeterminism.causes():
-        check_globals(watched(), watched)
+    if watches_globals and not has_own_loop and job.keeper.can_repeat:
+        first = watched()
+        with job.keeper.repeating():
+            check_globals(first, watched)
 
 
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
@@ -266,7 +268,7 @@ def _evaluate(
 
 
 def _evaluate_as_evaluator(
-    results: dict[str, Any], params: Params, training: TrainingConfig, options: TrialOptions, problem: str
+    results: dict[str, Any], base: Params, params: Params, training: TrainingConfig, options: TrialOptions, problem: str
 ) -> None:
     skipped = "evaluate: skipped, since the evaluator has data of its own"
     if (config := options.evaluator) is None:
@@ -277,6 +279,7 @@ def _evaluate_as_evaluator(
     with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
         try:
             job = JobLoader(config, trial_settings(Path(folder))).load(config)
+            job.take_initial(base)
             job.call(config.index, partial(_measure, results, params, training, "the evaluator's"))
         except (DataError, OSError) as error:  # an object store may admit only the job's pods
             print(f"{skipped}, which cannot be read here: {one_line(error)}")

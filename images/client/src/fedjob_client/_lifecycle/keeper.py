@@ -15,6 +15,7 @@ The `TrainerProfile` has what the process knows of the trainer's class.
 """
 
 import logging
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -39,11 +40,13 @@ from fedjob_client._lifecycle.state_files import (
 from fedjob_client._lifecycle.stateless import Stateless, not_kept
 from fedjob_client._lifecycle.states import ExplicitState, InferredState, TrainerState
 from fedjob_client._lifecycle.transforms import MONAI, Reference, Transforms, seeding_transforms
+from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._training.personal import Store
 from fedjob_client._training.wrappers import (
     inner_trainer,
 )
 from fedjob_client.errors import DataError, StateError, one_line
+from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Stateful, Trainer
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -120,6 +123,9 @@ class StateKeeper:
         self._memory: dict[Step, Kept] = {}
         """The stored states of a client without a folder."""
         self._seeded: Callable[[], set[str]] = set
+        self._secret_generators: States = {}
+        """Those with which the last step began, if they were secret. They stay in memory."""
+        self._is_repeating = False
         """Returns the global generators that the trainer has seeded in the current step."""
         self.step: Step | None = None
         """The step of the current call; ``None`` if it only reads."""
@@ -271,6 +277,21 @@ class StateKeeper:
                 del layers[round_number]
             raise
 
+    @property
+    def can_repeat(self) -> bool:
+        """True if a right trainer gives the same update again within `repeating`."""
+        has_secret_transforms = self._profile.first_states.is_secret and "monai" in sys.modules
+        return not (privacy_source() or nondeterminism.causes() or has_secret_transforms)
+
+    @contextmanager
+    def repeating(self) -> Iterator[None]:
+        """Give repetitions of the last step its secret random numbers. Only one of their updates may be sent."""
+        self._is_repeating = True
+        try:
+            yield
+        finally:
+            self._is_repeating = False
+
     def end(self) -> None:
         """End a call, however it went."""
         self.step = None
@@ -403,8 +424,11 @@ class StateKeeper:
         if not self._uses_generators(step):
             return
         first_states = self._profile.first_states
-        if step != INITIAL_STEP and first_states.is_secret:
+        if step != INITIAL_STEP and first_states.is_secret and self._is_repeating:
+            set_states(self._secret_generators)
+        elif step != INITIAL_STEP and first_states.is_secret:
             first_states.scramble()
+            self._secret_generators = current_states()
         elif step != INITIAL_STEP and seeds_each_training(self._trainer):
             round_number, _ = step
             first_states.seed(self._index, round_number)

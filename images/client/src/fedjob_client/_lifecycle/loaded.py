@@ -28,7 +28,7 @@ from fedjob_client._training.wrappers import current_preparation, examples_of, i
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import set_identity
-from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_client.trainer import ClientContext, Params, Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._statistics.interface import Screener
 from fedjob_protocol._tables.preparation import Preparation
@@ -76,6 +76,8 @@ class Loaded:
         """Holds what the job's algorithm keeps in memory between its questions to this client."""
         self.watched = WatchedTraining()
         """Set by a function of `call` that has watched the globals during a training."""
+        self.initial: Params | None = None
+        """The model of round 0, for a script whose reference it is."""
         self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
@@ -141,7 +143,14 @@ class Loaded:
             self._is_stale = False
         if self.current_trainer is None:
             self.current_trainer = self._make()
+            self.take_initial(self.initial)
         return self.current_trainer
+
+    def take_initial(self, params: Params | None) -> None:
+        """Give the model of round 0 to the job's script, and to any that replaces it."""
+        self.initial = params
+        if script := script_of(self.current_trainer):
+            script.initial = params
 
     def end_script(self) -> None:
         """Kill the processes of the job's script, if it has one. A later call would start them again."""
@@ -198,7 +207,8 @@ class Loaded:
             result = call_once()  # the update has to be the one whose state is stored
             return self.watched
 
-        check_globals(self.watched, repeat)
+        with self.keeper.repeating():
+            check_globals(self.watched, repeat)
         return result
 
     def _call_once(

@@ -299,6 +299,7 @@ class TrainerLoader:
             shared_data=self._shared_data,
             process_checks=self._checks,
             same_rows=config.same_rows,
+            known_clients=config.clients or config.index + 1,
         )
 
     def _make(

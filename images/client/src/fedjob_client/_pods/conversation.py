@@ -61,6 +61,7 @@ class Conversation:
         self._tick = tick
         self._model: object = None
         """Identifies the model that the pod has."""
+        self._initial: Params | None = None
 
     def load(self, request: Load, archive: bytes, call: Call) -> Outcome:
         """Give a new pod its state and its job; raise `RefusedError` if its image speaks another version."""
@@ -90,6 +91,9 @@ class Conversation:
 
     def _send_model(self, model: LoadedModel) -> None:
         """Send a model unless the pod has it, as after the evaluation of the round before."""
+        if model.initial is not None and model.initial is not self._initial:
+            self._send_arrays(Model(digest="", is_initial=True), model.initial, {})
+            self._initial = model.initial
         identity = (model.digest, dict(model.halves), model.arrays is not None)
         if identity == self._model:
             return

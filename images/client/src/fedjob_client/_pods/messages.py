@@ -67,6 +67,8 @@ class Model(Message):
     round: int | None = None
     metadata: dict[str, str] = Field(default={})
     is_state: bool = False
+    is_initial: bool = False
+    """True for the model of round 0 as the reference of all following steps."""
 
 
 class Step(Message):

@@ -38,6 +38,7 @@ from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._training.model_files import LoadedModel, decoded
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import Cancelled, public_message, raised_by_user
+from fedjob_client.trainer import Params
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from fedjob_protocol._numerics.tensors import decode
@@ -67,6 +68,7 @@ class Server:
         self._job = PodJob(root, self._charge)
         self._state: WorkingState | None = None
         self._model: LoadedModel | None = None
+        self._initial: Params | None = None
         self._worker = _Worker()
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="worker")
         self._progress = TrainingProgress()
@@ -100,7 +102,7 @@ class Server:
             case Model():
                 self._take_model(request)
             case Step():
-                model = self._model if request.has_model else None
+                model = replace(self._model, initial=self._initial) if request.has_model and self._model else None
                 self._progress = TrainingProgress()
                 self._run(f"round {request.task.round}", partial(self._job.answer, request.task, model, self._progress))
             case Cancel() | Charged():  # its step has ended meanwhile
@@ -108,6 +110,9 @@ class Server:
 
     def _take_model(self, request: Model) -> None:
         link = self._link
+        if request.is_initial:
+            self._initial, _ = decode(link.payload(link.unread))
+            return
         if request.is_state:
             assert self._model is not None
             arrays, _ = decode(link.payload(link.unread))

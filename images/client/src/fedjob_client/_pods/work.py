@@ -170,7 +170,8 @@ def _without_addresses(task: StepTask) -> StepTask:
         origin = origin.model_copy(update={"model_url": NOWHERE, "token": origin.token and "-", "authority": None})
     if destination is not None:
         destination = destination.model_copy(update={"upload_url": NOWHERE, "failure_url": NOWHERE})
-    return task.model_copy(update={"origin": origin, "destination": destination, "sum_url": task.sum_url and NOWHERE})
+    hidden = {"origin": origin, "initial": None, "destination": destination, "sum_url": task.sum_url and NOWHERE}
+    return task.model_copy(update=hidden)
 
 
 def _charge(job: Loaded, task: StepTask, examples: int) -> Receipt:

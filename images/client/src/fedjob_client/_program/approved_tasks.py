@@ -43,11 +43,13 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         compared_fields = {"question", "states"}
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
-        compared_fields = {"destination", "config", "seeds", "best_round", "sum_rule", "sum_url", "queries"}
+        compared_fields = {"destination", "config", "seeds", "must_read", "best_round", "sum_rule", "sum_url", "queries"}
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}
         yield from _initial_problems(mandate, task)
+    if mandate.analysis.init_from:
+        compared_fields.add("initial")
     for name, field in StepTask.model_fields.items():  # so a new field is refused until it is compared
         is_compared = name in _FIELDS_OF_ALL_TASKS or name in compared_fields
         if not is_compared and getattr(task, name) != field.default:

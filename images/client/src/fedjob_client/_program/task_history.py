@@ -42,7 +42,7 @@ class TaskHistory:
         """Store a task durably; return false if its round has had too many others. Raises `OSError`."""
         step = f"{task.purpose} {task.round}"
         model = task.origin.digest if task.origin else None
-        digest = digest_of("task", model, task.columns, task.question, task.config, task.preparation)
+        digest = digest_of("task", model, task.columns, task.question, task.config, task.preparation, *task.references)
         known = self._digests[step]
         if digest in known:
             return True

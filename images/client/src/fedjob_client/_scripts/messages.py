@@ -41,14 +41,13 @@ class Launch:
     """All that a process knows at its start. The workers of its data loaders inherit it."""
 
     context: ClientContext
-    clients: int
     folders: tuple[str, ...]
     """The job's folders of code, for the import path."""
     client_pid: int
     has_origin: bool = False
     """True if the job begins with the model of ``initFrom``."""
     is_private: bool = False
-    """True with differential privacy, under which no refusal may depend on the data."""
+    """True with differential privacy, under which no values that may come from the data are compared."""
     rank: int = 0
     ranks: int | None = None
     channel: int = -1
@@ -137,6 +136,13 @@ class SavePretrained:
 
     params: Params
     folder: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TakeReference:
+    """Gives a new process the job's initial model, if that is its reference. The answer is ``None``."""
+
+    params: Params
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,6 +31,7 @@ from fedjob_client._scripts.messages import (
     SavePretrained,
     StepRequest,
     StepResult,
+    TakeReference,
 )
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
 from fedjob_client.errors import (
@@ -57,6 +58,10 @@ FIRST_NOTE_SECONDS: Final = 60.0
 STARTUP_SHARE: Final = 0.8
 """The script's share of ``startupDeadlineSeconds``. Its stack has to reach the status before the pod is removed."""
 CANNOT_EVALUATE: Final = "the script cannot evaluate; pass evaluate= to script.rounds, or set spec.evaluation.modes: []"
+NO_REFERENCE: Final = (
+    "the script's reference is the model of initFrom, which the job has not kept, since its first client has no "
+    "reference or it began before release 0.6; start a new job, or pass a ref_model"
+)
 
 _log = logging.getLogger(__name__)
 
@@ -115,6 +120,8 @@ class ScriptTrainer(Stateful):
         self._ranks = config.torchrun_processes or 1
         self._kept: dict[str, list[bytes]] = {}
         """For each object of ``keep``, its state at each rank."""
+        self.initial: Params | None = None
+        """The job's model of round 0, for a script whose reference it is."""
         self.num_test_examples: int | None = None
         self._start()
         if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
@@ -227,7 +234,6 @@ class ScriptTrainer(Stateful):
         file = self._find_file()
         launch = Launch(
             context=replace(self._context, data=config.data, shared_data=None, process_checks=None),
-            clients=config.clients or config.index + 1,
             folders=tuple(filter(None, (config.trainer_path or "").split(os.pathsep))),
             client_pid=os.getpid(),
             has_origin=config.has_origin,
@@ -242,6 +248,8 @@ class ScriptTrainer(Stateful):
         self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds))[0]
         self._has_loaded = False
         """True once the process has got a model from the job."""
+        self._reference: Params | None = None
+        """The value of `initial` that the process has got."""
         self._startup_seconds = time.monotonic() - began
         self._note(self.ready.observed)
 
@@ -272,9 +280,24 @@ class ScriptTrainer(Stateful):
             _log.warning("starting the script again, since its process has ended")
             self.processes.close()
             self._start()
+        description = self.ready.model.description
+        if isinstance(requests[0], StepRequest) and description and description.is_reference:
+            self._give_reference(watch)
         self._has_loaded |= not isinstance(requests[0], Initialize)
         self.processes.send(requests)
         return self._answers(watch)
+
+    def _give_reference(self, watch: Callable[[], None]) -> None:
+        if self.initial is None:
+            raise ScriptFaultError(NO_REFERENCE)
+        if self._reference is self.initial:
+            return
+        if self._has_loaded:  # personal layers belong to the reference with their first values
+            self.processes.close()
+            self._start()
+        self.processes.send([TakeReference(params=self.initial)] * self._ranks)
+        self._answers(watch)
+        self._reference = self.initial
 
     def _answers(self, watch: Callable[[], None]) -> list[Any]:
         try:

@@ -83,7 +83,9 @@ class MaskedReply(Replies):
         state = replace(self._handshake.job.common(self.task).inquiry, schemas=schemas)
         try:
             agreed_values = statistic.agreed(state)  # it raises if the clients' sums cannot be added
-            context = self._handshake.job.context(self.task.purpose, self.task.round, *agreed_values)
+            context = self._handshake.job.context(
+                self.task.purpose, self.task.round, *agreed_values, *self.task.references
+            )
         except AlgorithmError as error:
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))
 

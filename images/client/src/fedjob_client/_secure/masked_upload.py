@@ -51,7 +51,9 @@ class MaskedUpload(ToAggregator):
         self._handshake = handshake
         self._job = handshake.job
         config = self._job.common(task).config
-        self._context = self._job.context(task.purpose, task.round, task.base, config, task.agreed_rule)
+        self._context = self._job.context(
+            task.purpose, task.round, task.base, config, task.agreed_rule, *task.references
+        )
         self._input: Input | None = None
         self._sum: UpdateSum | None = None
         """The running sum while updates arrive. It continues `_input`, and replaces it when it is read."""

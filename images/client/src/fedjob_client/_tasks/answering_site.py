@@ -137,6 +137,7 @@ def evaluate_for(
     """Run a job's own code for an evaluation."""
     if mark := step.states.get(job.config.index):
         job.keeper.check(mark)
+    job.take_initial(model.initial)
     task = EvaluateTask(**step.about_model(), batch_size=batch_size, parameters=dict(parameters))
     evaluation = partial(evaluation_of, job, site=site, model=model, task=task)
     compares_with_local_model = job.config.baseline and task.base.round > 0

@@ -6,7 +6,7 @@ job's privacy forbids. This is a closure because with ``training.vectorize``, th
 trainer is gone.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from fedjob_client._instrumentation.watched_settings import unread_data
@@ -20,7 +20,13 @@ from fedjob_protocol.training import TrainingConfig
 
 
 def completion(
-    job: Loaded, base: LoadedModel, number: int, config: TrainingConfig, narrow: frozenset[str], meaning: Meaning | None
+    job: Loaded,
+    base: LoadedModel,
+    number: int,
+    config: TrainingConfig,
+    narrow: frozenset[str],
+    meaning: Meaning | None,
+    must_read: Sequence[str],
 ) -> Callable[[EncodedUpdate], EncodedUpdate]:
     """Return a function that completes a client's update. Call this right after its trainer has run.
 
@@ -31,6 +37,7 @@ def completion(
         config: The settings of the training.
         narrow: The names of the tensors that are sent in 16 or 8 bits.
         meaning: The signature of the client's classes and frozen weights, which the aggregator compares.
+        must_read: The settings that a job with differential privacy checks in this round.
     """
     state = job.keeper.summary()
     provenance = job.provenance
@@ -48,9 +55,11 @@ def completion(
             report = report.model_copy(update={"meaning": meaning})
         if provenance:
             report = provenance.added_to(report, number)
-        if update.examples and unread_data_settings:
-            unread_training_settings = report.unread or ()
-            report = report.model_copy(update={"unread": (*unread_data_settings, *unread_training_settings)})
+        unread = (*unread_data_settings, *(report.unread or ())) if update.examples else ()
+        if privacy and privacy.differential:  # others would show the branches that a right trainer has taken
+            unread = tuple(name for name in unread if name in must_read)
+        if unread != (report.unread or ()):
+            report = report.model_copy(update={"unread": unread or None})
         return replace(update, report=disclosed(report, privacy))
 
     return complete

@@ -280,7 +280,7 @@ class Runner:
         origin = self.posted.origin
         assert origin is not None  # otherwise there is nothing to fetch
         with_state = self.work.needs_state
-        form = self._form_of(self.posted)
+        form = replace(self._form_of(self.posted), initial=self.posted.initial)
         if self.posted.destination is not None:
             return await self._transfer.load(origin, seconds=seconds, with_state=with_state, form=form)
         try:

@@ -23,7 +23,6 @@ from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import watching_globals
-from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.gpu_check import check_gpu_use
@@ -40,7 +39,6 @@ from fedjob_client._training.training import (
     trainer_backend,
 )
 from fedjob_client.errors import IdleError, NonFiniteError
-from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import InitTask, TrainTask
 from fedjob_protocol._messages.trial import IDLE_REMEDY
@@ -110,7 +108,7 @@ def train_for(
     quantized_names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
     check_gpu_use(job.config.device, trainer)
-    complete = completion(job, base, round_number, task.config, quantized_names, meaning)
+    complete = completion(job, base, round_number, task.config, quantized_names, meaning, task.must_read)
     return complete(update)
 
 
@@ -118,24 +116,24 @@ def _train(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
     settings = _checked_settings(job)
-    if settings is None:
-        config = job.config
-        check_scales(config, trainer, task.config)
-        is_class = config.trainer is not None and not is_script(config.trainer)
-        with watching_globals(
-            job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()
-        ) as seen:
-            update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
-        if privacy_source() is None and not nondeterminism.causes():  # otherwise each repetition differs
-            job.watched = replace(seen, digest=update.digest)
-        # The operator finds this in a plain job. Under masks, a zero must not enter a sum of which it is then told.
-        is_idle = round_number > 1 and Notice.IDLE in (update.report.notices or ())
-        if is_idle and config.privacy and not config.model.exclude and config.site_algorithm.name in STRATEGIES:
-            raise IdleError(f"its trainer did not change the model in round {round_number}; {IDLE_REMEDY}")
-        return update
-    if settings.unit is PrivacyUnit.RECORD:
+    if settings is not None and settings.unit is PrivacyUnit.RECORD:  # a repetition would have other noise
         return _train_with_noise(job, settings, trainer, base, round_number, task, progress)
-    return _train_clipped(settings, trainer, base, round_number, task, progress)
+    config = job.config
+    if settings is None:
+        check_scales(config, trainer, task.config)
+    is_class = config.trainer is not None and not is_script(config.trainer)
+    with watching_globals(job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()) as seen:
+        if settings is None:
+            update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
+        else:
+            update = _train_clipped(settings, trainer, base, round_number, task, progress)
+    if job.keeper.can_repeat:
+        job.watched = replace(seen, digest=update.digest)
+    # The operator finds this in a plain job. Under masks, a zero must not enter a sum of which it is then told.
+    is_idle = settings is None and round_number > 1 and Notice.IDLE in (update.report.notices or ())
+    if is_idle and config.privacy and not config.model.exclude and config.site_algorithm.name in STRATEGIES:
+        raise IdleError(f"its trainer did not change the model in round {round_number}; {IDLE_REMEDY}")
+    return update
 
 
 def _check_steps_visible(factory: object) -> None:

@@ -110,7 +110,7 @@ class GroupWork(Work):
         train_config = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)
         # The meaning is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
         _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, train_config, self._group_for))
-        client.complete = completion(job, model, task.round, settings, quantized_names, meaning)
+        client.complete = completion(job, model, task.round, settings, quantized_names, meaning, task.must_read)
         trains_in_round = client.answer is None
         if client_task and config.baseline and trains_in_round:
             train_alone(job, model, task.round, client_task, self._check_cancelled)

@@ -163,9 +163,14 @@ def update_for(job: Loaded, task: StepTask, model: LoadedModel | None, progress:
         return _initial(job, task, model)
     assert task.config is not None
     assert model is not None
+    job.take_initial(model.initial)
     config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
     client_task = TrainTask(
-        **task.about_model(), config=config, destination=task.destination, best_round=task.best_round
+        **task.about_model(),
+        config=config,
+        destination=task.destination,
+        must_read=task.must_read,
+        best_round=task.best_round,
     )
     update = train_for(job, job.trainer, model, task.round, client_task, progress)
     has_trained = progress.round == task.round  # an algorithm need not train in each round

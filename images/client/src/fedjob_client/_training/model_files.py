@@ -34,6 +34,8 @@ class LoadedModel:
     metadata: Mapping[str, str] = field(default_factory=dict)
     arrays: Params | None = None
     """The arrays of the algorithm's state, such as Scaffold's control variate, once they are fetched."""
+    initial: Params | None = None
+    """The job's model of round 0, if the step compares with it."""
     halves: Halves = field(default_factory=dict)
     """The tensors that ``params`` has in 16 bits. Only fedjob's own code may get those."""
     halves_key: str | None = None

@@ -32,15 +32,7 @@ class ScriptContext:
     @property
     def clients(self) -> int:
         """The number of client indices, to divide common data. At a site, reading it raises `TrainerError`."""
-        if not self.is_federated:
-            return 1
-        if launch().context.is_member:  # with a large number, a server could get the update of a single patient
-            from fedjob_client.errors import _MisuseError
-
-            raise _MisuseError(
-                "a site trains on all its data, so its script cannot read context().clients; read all of data_path()"
-            )
-        return launch().clients
+        return launch().context.clients if self.is_federated else 1
 
     @property
     def device(self) -> Any:

@@ -64,6 +64,9 @@ class ScriptModel(Protocol):
     def converted(self, saved: Params) -> Params:
         """Return the job's tensors from a saved model."""
 
+    def load(self, params: Params) -> None:
+        """Set the job's tensors. Those of a module's personal layers may be absent."""
+
     def training(self, params: Params, config: WatchedConfig, room: Room) -> AbstractContextManager[Finish]:
         """Load the job's model for a block that trains it. ``room`` takes the result."""
 
@@ -141,13 +144,13 @@ class ArrayModel:
             compared = delta.values() if launch().ranks else ()
             return Change(delta=delta, checksum=hash(tuple(xxhash.xxh3_64_intdigest(array.data) for array in compared)))
 
-        self._load(params)
+        self.load(params)
         yield finish
 
     @contextmanager
     def evaluating(self, params: Params) -> Iterator[None]:
         """Load the job's model for an evaluation."""
-        self._load(params)
+        self.load(params)
         yield
 
     def _current(self) -> Params:
@@ -159,7 +162,8 @@ class ArrayModel:
                 )
         return {name: np.asarray(array) for name, array in self._arrays.items()}
 
-    def _load(self, params: Params) -> None:
+    def load(self, params: Params) -> None:
+        """Set the arrays."""
         check_shapes(params, self._current(), "the job's model does not fit the script's")
         for name, values in params.items():
             array = self._arrays[name]

@@ -161,6 +161,13 @@ class ModuleModel:
             params = state_dict.converted(self._module, self._entries, saved)
         return {name: array for name, array in params.items() if name not in self._aliases}
 
+    def load(self, params: Params) -> None:
+        """Set some of the job's tensors."""
+        tensors = self._tensors()
+        with torch.no_grad():
+            for name, array in params.items():
+                tensors[name].copy_(_borrowed(array, tensors[name]))
+
     @contextmanager
     def training(self, params: Params, config: WatchedConfig, room: Room) -> Iterator[Finish]:
         """Load the job's model, and let the script's optimizers add FedProx's term or Scaffold's correction."""
@@ -229,9 +236,7 @@ class ModuleModel:
         tensors = self._tensors()
         shapes = {name: stored_view(value) for name, value in tensors.items()}
         check_shapes(params, shapes, "the job's model does not fit the script's")
-        with torch.no_grad():
-            for name, value in tensors.items():
-                value.copy_(_borrowed(params[name], value))
+        self.load(params)
         if extra := {name: value for name, value in tensors.items() if name.endswith("_extra_state")}:
             self._module.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
         return tensors

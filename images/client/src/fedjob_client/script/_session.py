@@ -19,13 +19,23 @@ from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._reproducibility.library_seeds import seed_libraries
-from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
+from fedjob_client._scripts.messages import (
+    Change,
+    Initialize,
+    Observed,
+    Ready,
+    SavePretrained,
+    StepRequest,
+    StepResult,
+    TakeReference,
+)
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._scripts.step_pipe import PipedMeter
 from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
+from fedjob_client.script._frameworks.reference import Reference
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
 from fedjob_client.script._model import RATE_SETTINGS, ArrayModel, ScriptModel, Sharing
@@ -54,9 +64,13 @@ def job_rounds(model: Any, keep: Sequence[Any], declared: Declared, sharing: Sha
         raise _MisuseError("script.rounds runs in a process that the script has started; set torchrunProcesses instead")
     try:
         _claim_loop()
+        reference = next((item for item in keep if isinstance(item, Reference)), None)
+        keep = [None if item is reference else item for item in keep]  # the job keeps it for all clients
+        if reference:
+            sharing = sharing._replace(independent=[*sharing.independent, reference.values])
         shared_model = _model_of(model, keep, declared, sharing)
         kept = KeptObjects(keep, shared_model.device(), shared_model.carried)
-        yield from _Session(shared_model, kept, declared).rounds(partial(save_pretrained, model))
+        yield from _Session(shared_model, kept, declared, reference).rounds(partial(save_pretrained, model))
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
         link().left_at = script_frames(traceback.extract_stack())
         raise
@@ -102,7 +116,8 @@ def _is_placeholder(own: Array) -> bool:
 
 
 class _Session:
-    def __init__(self, model: ScriptModel, kept: KeptObjects, declared: Declared) -> None:
+    def __init__(self, model: ScriptModel, kept: KeptObjects, declared: Declared, reference: Reference | None) -> None:
+        self._reference = reference
         self._model = model
         self._kept = kept
         self._evaluate = declared.evaluate
@@ -113,6 +128,8 @@ class _Session:
         self._client = launch().context
         self._rank = launch().rank
         self._facts = model.facts()
+        if reference and (description := self._facts.description):
+            self._facts = replace(self._facts, description=description.model_copy(update={"is_reference": True}))
         needed = None if self._facts.keeps_initial else frozenset(self._facts.presets)
         self._first = {} if self._rank else {name: array.copy() for name, array in model.arrays(needed)}
         """The model before the first round; of a large one, only the presets."""
@@ -132,11 +149,17 @@ class _Session:
             yield from self._answer(link().receive(), save)
 
     def _answer(
-        self, request: Initialize | SavePretrained | StepRequest, save: Callable[[str], None]
+        self, request: Initialize | SavePretrained | TakeReference | StepRequest, save: Callable[[str], None]
     ) -> Iterator[Round]:
         if isinstance(request, SavePretrained):
             with self._model.evaluating(request.params):
                 save(request.folder)
+            link().send(None)
+            return
+        if isinstance(request, TakeReference):
+            assert self._reference is not None
+            self._model.load(request.params)
+            self._reference.take()
             link().send(None)
             return
         if isinstance(request, Initialize):

@@ -62,7 +62,7 @@ def needs(spec: FederatedJobSpec, size: ModelSize) -> Needs:
 
     state = STATE_COPIES.get(spec.strategy.name, 0) * model
     least_volume = min(LEAST_CHECKPOINTS, spec.rounds + 1) * model + min(LEAST_CHECKPOINTS, spec.rounds) * state
-    volume = ample_volume(spec.strategy.name, model)
+    volume = ample_volume(spec.strategy.name, model) + (model if size.keeps_initial else 0)
     least_memory = min(SUMS * model, least_uploads)  # a few plain uploads are kept as they are
     if least_uploads and (is_secure(spec) or differential(spec.privacy, PrivacyUnit.CLIENT)):
         least_memory = SUMS * model

@@ -45,21 +45,24 @@ def round_fault(job: FederatedJob, record: RoundRecord) -> tuple[Reason, str] | 
     return next(((reason, message) for reason, check in checks.items() if (message := check(job, record))), None)
 
 
-def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
+def settings_to_read(job: FederatedJob, number: int) -> Mapping[str, tuple[str, str]]:
+    """Return the entries of `SETTINGS` that fail the job if a trainer ignores them in a round."""
     spec = job.spec
-    # A trainer may keep what it has read in round 1. Only a schedule has to be read again.
-    if record.round == 1:
-        defaults = training_defaults(built_in_model_name(spec), spec.model.parameters, spec.training.optimizer)
-        expected = dict(SETTINGS)
-        if spec.training.learning_rate == defaults["learning_rate"]:  # nobody has asked for it
-            del expected["learning_rate"]
-    elif record.round and learning_rate(spec, record.round) != learning_rate(spec, 1):
-        expected = SCHEDULE
-    else:
-        return None
+    if number == 0 or has_server_app(job):
+        return {}
+    if number > 1:  # a trainer may keep what it has read in round 1; only a schedule has to be read again
+        return SCHEDULE if learning_rate(spec, number) != learning_rate(spec, 1) else {}
+    defaults = training_defaults(built_in_model_name(spec), spec.model.parameters, spec.training.optimizer)
+    expected = dict(SETTINGS)
+    if spec.training.learning_rate == defaults["learning_rate"]:  # nobody has asked for it
+        del expected["learning_rate"]
+    return expected
 
+
+def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
+    expected = settings_to_read(job, record.round)
     ignoring = [update for update in record.contributors if expected.keys() & (update.unread or ())]
-    if not ignoring or has_server_app(job):
+    if not ignoring:
         return None
     ignored = [expected[name] for name in expected if any(name in (update.unread or ()) for update in ignoring)]
     settings = ", ".join(setting for setting, _ in ignored)

@@ -21,6 +21,7 @@ from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.observed import Observed, PodRole, PodView
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol.aggregator_api import RoundRecord, RoundView
 
 SMALL_MODEL_BYTES: Final = 16 << 20
@@ -32,10 +33,11 @@ _NO_SPACE: Final = re.compile(r"no space|no room|quota exceeded|disk is full", r
 def with_committed_size(context: Context, status: FederatedJobStatus, record: RoundRecord) -> FederatedJobStatus:
     """Return the status with the size of a round's model, and the warnings that follow from it."""
     if record.round == 0:  # only its record describes the model
-        has_halves = bool(record.description and record.description.halves)
+        told = record.description or ModelDescription()
+        size = ModelSize(bytes=0, has_halves=bool(told.halves), keeps_initial=told.is_reference or None)
     else:
-        has_halves = status.model_size is None or status.model_size.has_halves  # if unknown, assume the smaller
-    return _with_size(context, status, ModelSize(bytes=record.model_bytes, has_halves=has_halves))
+        size = status.model_size or ModelSize(bytes=0, has_halves=True)  # if unknown, assume the smaller
+    return _with_size(context, status, size.model_copy(update={"bytes": record.model_bytes}))
 
 
 def announced_size(context: Context, view: RoundView | None) -> FederatedJobStatus | None:

@@ -306,3 +306,13 @@ def model_origin(context: Context, attempt: int) -> ModelOrigin | None:
         authority=search.authority,
         max_model_bytes=context.spec.model.max_bytes,
     )
+
+
+def reference_model(context: Context) -> ModelOrigin | None:
+    """Return where a client downloads the model of round 0, if it needs that in every step."""
+    digest = context.status.initial_digest
+    size = context.status.model_size
+    if digest is None or size is None or not size.keeps_initial:
+        return None
+    url = (context.leader.url or "") + model_path(0)
+    return ModelOrigin(round=0, digest=digest, model_url=url, max_model_bytes=context.spec.model.max_bytes)

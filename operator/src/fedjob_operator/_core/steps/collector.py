@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Generic
 
 from fedjob_operator._api.resolve import has_on_demand_pods, num_clients
+from fedjob_operator._core.scheduling.startup import reference_model
 from fedjob_operator._core.state.actions import AskClients
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Exchange, PodRole, PodView, Reply
@@ -173,6 +174,7 @@ class Collector(Generic[QuestionT, ResultT]):
             round=self._round,
             clients=(0,),  # a placeholder, which `_call` replaces
             origin=origin,
+            initial=reference_model(context) if origin else None,
             masked_attempt=attempt,
             question=self.state.question,
         )

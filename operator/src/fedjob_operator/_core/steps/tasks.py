@@ -15,8 +15,9 @@ from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.round_faults import settings_to_read
 from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
-from fedjob_operator._core.scheduling.startup import model_origin
+from fedjob_operator._core.scheduling.startup import model_origin, reference_model
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
 from fedjob_operator._core.state.clients import client_group, pod_clients
 from fedjob_operator._core.state.context import Context
@@ -130,6 +131,7 @@ def _training_work(
     job = context.job
     number = current.number
     is_masked = is_secure(job.spec)
+    has_noise = job.spec.privacy and job.spec.privacy.differential
     has_own_models = job.spec.model.exclude or job.spec.training.local_baseline
     # A pod announces its part of a secure sum at this path, or else uploads the sum of its clients' updates.
     if is_masked:
@@ -139,8 +141,10 @@ def _training_work(
     model_url = _aggregator_url(context, model_path(base.round))
     return {
         "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
+        "initial": reference_model(context),
         "config": training_config(job, round_number=number, index=pod.index),
         "seeds": {index: training_seed(seed=job_seed(job), round_number=number, index=index) for index in clients},
+        "must_read": tuple(settings_to_read(job, number)) if has_noise else (),
         "best_round": job.status.best.round if job.status.best and has_own_models else None,
         "guests": guests_among(context, current, pod, clients),
         "sum_url": _aggregator_url(context, sum_path),

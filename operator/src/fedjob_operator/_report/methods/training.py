@@ -37,8 +37,10 @@ def training(results: JobResults) -> Iterator[str]:
         yield f"Local training used {' and '.join(f'the script {name}' for name in scripts)}."
     if own := _group_values(results):
         yield f"Groups of clients had their own settings for the training in a round: {', '.join(own)}."
-    if results.job.spec.model.init_from:
-        yield "Training started from an earlier model."
+    if origin := results.job.status.origin:
+        yield f"Training started from the model of {origin.source}."
+    elif results.job.spec.model.init_from:
+        yield "Training started from an earlier model in a file."
     yield from assumptions(results)
     if fit and fit.estimates and reports_effects(results):
         uses_student_t = fit.degrees_of_freedom is not None

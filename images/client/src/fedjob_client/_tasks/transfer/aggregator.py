@@ -73,6 +73,8 @@ class Transfer(Connection):
         self.job_uid = job_uid
         self.model: LoadedModel | None = None
         """The last model."""
+        self._initial: LoadedModel | None = None
+        """The model of round 0, once a step has needed it."""
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
         self._broken_download: Download | None = None
@@ -90,10 +92,17 @@ class Transfer(Connection):
         job_uid = self.job_uid
         clock = asyncio.get_running_loop().time
         deadline = clock() + seconds
+        if form.initial is None:
+            self._initial = None
+        elif self._initial is None or self._initial.digest != form.initial.digest:
+            self._initial = await self._decoded(form.initial, seconds)
+        initial = self._initial
+        if initial and initial.digest == source.digest:  # round 1 needs no second download
+            model = initial
         if model is None or model.digest != source.digest or not form.fits(model):
             if not form.keeps_last:
                 model = self.model = None
-            model = await self._decoded(source, seconds, form)
+            model = await self._decoded(source, deadline - clock(), form)
         if form.can_halve(model):
             model = await asyncio.to_thread(halved, model, form.halves)
         lacks_state = SHARED_KEY in model.metadata and model.arrays is None  # it has one, which is not fetched yet
@@ -103,7 +112,7 @@ class Transfer(Connection):
             model = replace(model, arrays=state.params)
         if self.job_uid == job_uid:  # otherwise the client has begun another job
             self.model = model
-        return model
+        return replace(model, initial=initial.params) if initial else model
 
     async def _decoded(self, source: ModelOrigin, seconds: float, form: ModelForm = CHECKPOINT) -> LoadedModel:
         download = await self._download(source, seconds, form)

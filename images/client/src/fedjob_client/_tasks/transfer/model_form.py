@@ -7,6 +7,7 @@ import numpy as np
 
 from fedjob_client._scripts.shared_memory import Room, room_for
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._numerics.halves import Halves, halve, key_of
 from fedjob_protocol._numerics.tensors import DType
 
@@ -21,6 +22,8 @@ class ModelForm:
     """False if the aggregator's checksum may stand in for the SHA-256, which takes twenty times as long."""
     keeps_last: bool = True
     """False if nothing needs the last model during the download."""
+    initial: ModelOrigin | None = None
+    """The model of round 0, if that has to come with it."""
 
     def fits(self, model: LoadedModel) -> bool:
         """Return whether a model can be used in this form."""

@@ -1,7 +1,7 @@
 """Make the model of ``initFrom`` the reference of TRL's trainers, such as DPO's.
 
-TRL fixes its reference before the job's model arrives: it loads the base again, or disables the adapter. So the initial
-model is taken in round 1, and kept with the client's state. This module imports no library at its start.
+TRL fixes its reference before the job's model arrives: it loads the base again, or disables the adapter. So each
+process gets the initial model before its first step. This module imports no library at its start.
 """
 
 import inspect
@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from fedjob_client.errors import ScriptFaultError
 from fedjob_client.randomness import _after_import
-from fedjob_client.script._round import Round
 from fedjob_client.script._watch.samples import REFERENCE
 
 TRAINERS: Final = {
@@ -53,56 +52,37 @@ def reference_of(trainer: Any) -> "Reference | None":
 
 
 class Reference:
-    """The initial values of the model's tensors, as an object for ``keep``."""
+    """The initial values of the model's tensors, which the session finds in ``keep``."""
 
     def __init__(self, trainer: Any) -> None:
         self._trainer = trainer
         self._model = trainer.model
-        self._is_set = False
-        self._values: dict[str, Any]
+        self.values: dict[str, Any]
         if trainer.ref_model is not None:
-            self._values = trainer.accelerator.unwrap_model(trainer.ref_model).state_dict(keep_vars=True)
-            _mark(self._values, is_reference=True)
+            self.values = trainer.accelerator.unwrap_model(trainer.ref_model).state_dict(keep_vars=True)
+            _mark(self.values, is_reference=True)
         else:
-            self._values = {
+            self.values = {
                 name: value.detach().clone() for name, value in self._model.named_parameters() if value.requires_grad
             }
             module, _ = getattr(trainer, _GIVEN)
             vars(sys.modules[module])["use_adapter"] = lambda *_, **__: self._swapped_in()
 
-    def state_dict(self) -> dict[str, Any]:
-        """Return the initial values, or nothing before they are set."""
-        return {name: value.detach() for name, value in self._values.items()} if self._is_set else {}
-
-    def load_state_dict(self, state: dict[str, Any]) -> None:
-        """Set the values."""
-        self._is_set = bool(state)
-        for name, value in self._values.items() if state else ():
-            value.detach().copy_(state[name])
-
-    def through(self, rounds: Iterator[Round]) -> Iterator[Round]:
-        """Yield the rounds, and take the model of the first."""
-        for current in rounds:
-            if current.number == 1:
-                self.load_state_dict(self._model.state_dict())
-            self.check("let all clients train in round 1")
-            yield current
-
-    def check(self, remedy: str) -> None:
-        """Raise `ScriptFaultError` unless the trainer will use the initial model."""
+    def take(self) -> None:
+        """Copy the model's present values; raise `ScriptFaultError` if that is too late."""
         if getattr(self._trainer.args, "precompute_ref_log_probs", False):
             problem = "precompute_ref_log_probs has used the reference before the model of initFrom arrived"
             raise ScriptFaultError(f"{problem}; remove it, {_LOAD_IT}")
-        if not self._is_set:
-            problem = "the reference is the model of initFrom, which only a client that trains round 1 gets"
-            raise ScriptFaultError(f"{problem}; {remedy}, {_LOAD_IT}")
+        state = self._model.state_dict()
+        for name, value in self.values.items():
+            value.detach().copy_(state[name])
 
     @contextmanager
     def _swapped_in(self) -> Iterator[None]:
         """Give the adapter its initial values for a block, in place of disabling it."""
-        parameters = {name: self._model.get_parameter(name) for name in self._values}
+        parameters = {name: self._model.get_parameter(name) for name in self.values}
         trained = {name: parameter.data for name, parameter in parameters.items()}
-        _swap(parameters, self._values, is_reference=True)
+        _swap(parameters, self.values, is_reference=True)
         try:
             yield
         finally:

@@ -20,7 +20,7 @@ from fedjob_client.script._context import launch
 from fedjob_client.script._frameworks import refusals
 from fedjob_client.script._frameworks.loaders import count_examples, length_of, pin_epoch
 from fedjob_client.script._frameworks.pacer import Pacer, Position, StartRounds, TrainingData
-from fedjob_client.script._frameworks.reference import Reference, reference_of
+from fedjob_client.script._frameworks.reference import reference_of
 from fedjob_client.script._frameworks.schedule import Horizon
 
 ENDLESS_SCHEDULES: Final = ("constant", "constant_with_warmup", "inverse_sqrt", "reduce_lr_on_plateau", "greedy")
@@ -92,7 +92,6 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
         self._trainer = trainer
         self._start = start
         self.position = Position()
-        self._reference: Reference | None = None
         self._has_own_schedule = trainer.lr_scheduler is not None
         self._has_begun = False
         self._logged_step = 0
@@ -150,12 +149,12 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
         steps = math.ceil(len(loader) / accumulation)
         self._data = TrainingData(loaders=[loader], examples=examples, steps=steps, accumulation=accumulation)
         pin_epoch(loader, lambda: self.position.epoch)
-        reference = self._reference = reference_of(trainer) if launch().has_origin else None
+        reference = reference_of(trainer) if launch().has_origin else None
         progress = _TransformersProgress(trainer, self.position)
         kept = [trainer.optimizer, trainer.lr_scheduler, trainer.accelerator.scaler, progress, reference]
         evaluate = None if trainer.eval_dataset is None else self._evaluate
         rounds = self._start(trainer.model, kept, evaluate, [loader])
-        return Pacer(reference.through(rounds) if reference else rounds, self._data, [trainer.optimizer], self)
+        return Pacer(rounds, self._data, [trainer.optimizer], self)
 
     def catch_up(self, steps: int, _epochs: int, /) -> None:
         self._trainer.state.global_step += steps
@@ -174,8 +173,6 @@ class _TransformersRounds(TrainerCallback):  # type: ignore[misc]
 
     def _evaluate(self) -> dict[str, Any]:
         trainer = self._trainer
-        if self._reference:
-            self._reference.check("set spec.evaluation.modes to [Clients], and let all clients train in round 1")
         given = trainer.eval_dataset
         datasets = given.values() if isinstance(given, dict) else [given]
         examples = sum(length_of(dataset, "validation") for dataset in datasets)
