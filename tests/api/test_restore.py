@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 import fedjob
+from fedjob_client._secure.folder import PartyFolder
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
 from tests.support.kubectl import command
 from tests.support.repository import ROOT, blocks
@@ -115,6 +116,19 @@ def test_the_kept_claims_of_a_masked_job_have_no_unmasked_update(cluster, home):
     parties = [party for item in state_claims(cluster, home) for party in cluster.volume(item).rglob("party-*/")]
     assert len(parties) == 3
     assert [file for party in parties for file in party.glob("update*")] == []
+
+
+def test_a_masked_job_that_is_deleted_while_it_trains_leaves_only_encrypted_updates(cluster, home):
+    masked = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
+    cluster.submit(home, a_job("j", clients=3, rounds=1000, **masked))
+    cluster.until_committed(home, "j", 1)
+    remove(cluster, home, "j")
+    files = [file for item in state_claims(cluster, home) for file in cluster.volume(item).rglob("update")]
+    assert len(files) == 3
+    for file in files:
+        header = json.loads(file.read_bytes().partition(b"\n")[0])
+        assert PartyFolder(file.parent, file).update(header["context"], header["terms"]) is None
+    wait_until(lambda: not cluster.leftovers(home, ["secrets"]), "the end of their keys")
 
 
 def test_a_claim_without_a_record_is_read_and_continued_on_the_users_word(cluster, home, call, tmp_path):

@@ -91,8 +91,9 @@ def test_a_site_that_moves_back_to_processes_loads_no_state_that_a_pod_has_writt
             heart.restart("north", None)
 
         approve_again(heart, run, "returning")
-        heart.complete(run)
-        assert "north trained round 2 without the state of earlier rounds" in run.output
+        assert run.finish() == 1, run.output
+        assert run.folder.status().reason == "StateLost"
+        assert "north lacks the state that its last training has left" in run.output
         heart.assert_nothing_is_left()
 
 
