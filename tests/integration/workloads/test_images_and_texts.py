@@ -64,7 +64,7 @@ def status_of(folder, file):
 
 def three_sites(folder):
     folders(folder / "north")
-    folders(folder / "lake")
+    folders(folder / "lake", count=18)
     (folders(folder / "south", ["green", "red"]) / "red/meier.png").write_bytes(b"\x89PNG")
     return [{"name": name, "data": {"path": name}} for name in ("north", "south", "lake")]
 
@@ -105,7 +105,7 @@ def test_hosts_divide_a_folder_that_try_and_partition_read_too(tmp_path):
 @pytest.mark.parametrize("privacy", [None, MASKS])
 def test_texts_need_no_label(tmp_path, privacy):
     for name in ("north", "south", "lake"):
-        jsonl(tmp_path / f"{name}.jsonl", [{"text": "a" * at} for at in range(40)])
+        jsonl(tmp_path / f"{name}.jsonl", [{"text": name[0] * at} for at in range(40)])
     groups = [{"name": name, "data": {"path": f"{name}.jsonl"}} for name in ("north", "south", "lake")]
     status = status_of(tmp_path, job_of(tmp_path, "texts", groups, {}, **{"privacy": privacy} if privacy else {}))
     assert status.rounds.committed == 2

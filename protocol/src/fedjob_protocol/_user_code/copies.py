@@ -109,11 +109,8 @@ class Copy:
 
     def note_turn(self, client: str) -> None:
         """Record whose files are in the copy."""
-        descriptor = os.open(self._turn, os.O_WRONLY)
-        try:
-            os.write(descriptor, f"{client:32}".encode())
-        finally:
-            os.close(descriptor)
+        with open(self._turn, "r+b", buffering=0) as file:
+            file.write(f"{client:32}".encode())
 
     def restore(self, name: str, version: list[int]) -> list[int] | None:
         """Put back a file that a client of a host has changed, and return its version."""
@@ -148,9 +145,7 @@ class Copy:
             else:
                 status = os.stat(source)
                 shutil.copyfile(source, self._partial)
-                os.chmod(
-                    self._partial, stat.S_IMODE(status.st_mode) | stat.S_IWUSR
-                )  # Windows deletes no read-only file
+                os.chmod(self._partial, status.st_mode & 0o777 | stat.S_IWUSR)  # Windows deletes no read-only file
                 os.utime(self._partial, ns=(status.st_atime_ns, status.st_mtime_ns))
                 os.replace(self._partial, target)
         except (FileNotFoundError, NotADirectoryError):  # the user has just deleted it, or the client its folder
@@ -196,7 +191,7 @@ class Turns:
         self._files: dict[str, list[int] | None] = known["files"]
         self._folders = {self._copy.at(name): name for name in self._children}
         self._names = {self._copy.at(name): name for name in self._files}
-        self._times: dict[str, int] = {}
+        self._versions: dict[str, list[int] | None] = {}
         self._watcher = Watcher()
         copied = (name for name, version in self._files.items() if version and version[2] == _COPIED)
         self._watched = [name for name in copied if not name.endswith(".py")]
@@ -209,12 +204,12 @@ class Turns:
         if used and not self._folders.keys().isdisjoint(used):  # a folder has moved with all its content
             used = None
         candidates = self._folders.keys() if used is None else self._folders.keys() & map(os.path.dirname, used)
-        folders = [path for path in sorted(candidates) if _time(path) != self._times.get(path, -1)]
+        folders = [path for path in sorted(candidates) if _version(path) != self._versions.get(path, [])]
         if self._client:
             self._put_away(folders, used)
         for path in folders:
             os.utime(path, (10**9, 10**9))  # an old time shows even a change in the next instant
-            self._times[path] = os.stat(path).st_mtime_ns
+            self._versions[path] = _version(path)
             self._watcher.watch(path)
         self._client = client or ""
         self._copy.note_turn(self._client)
@@ -276,11 +271,6 @@ def _symbolic_link(source: str, target: str) -> None:
         os.symlink(os.path.realpath(source), target, target_is_directory=os.path.isdir(source))
     except OSError as error:
         raise OSError(f"cannot link the input {source}; keep the run's folder on the same disk: {error}") from None
-
-
-def _time(path: str) -> int | None:
-    version = _version(path)
-    return version[1] if version else None
 
 
 def _version(path: str) -> list[int] | None:
