@@ -1690,15 +1690,15 @@ spec:
                     minimum: 1
                     type: integer
                   target:
-                    description: 'Stop when the objective''s metric reaches this value.
-                      Default: never.'
+                    description: 'Stop when the objective''s metric reaches this value;
+                      with `model.exclude`, not before every client has trained. Default:
+                      never.'
                     type: number
                 type: object
               strategy:
                 default:
                   name: FedAvg
                   parameters: {}
-                  weighting: Examples
                 description: Aggregation of updates to the next model. Immutable.
                   Default FedAvg.
                 properties:
@@ -1879,10 +1879,10 @@ spec:
                         type: boolean
                     type: object
                   weighting:
-                    default: Examples
                     description: 'Weight of an update in a mean: Examples (its number
                       of training examples) or Uniform. Strategies without a mean
-                      ignore it. Default Examples.'
+                      ignore it. Default Examples; Uniform with differential privacy
+                      for clients.'
                     enum:
                     - Examples
                     - Uniform
@@ -2025,7 +2025,8 @@ spec:
                       but 0.01 for linear and poisson. With other optimizers: 0.001,
                       but 0.01 for regressions and softmax. For pretrained models:
                       0.00005 (language-model: 0.00001, with lora: 0.0005, with SGD:
-                      0.001), and the schedule Cosine.'
+                      0.001), which the model''s parameter adaptRate fits to the base,
+                      and the schedule Cosine.'
                     exclusiveMinimum: true
                     maximum: 1000000
                     minimum: 0
@@ -2143,9 +2144,10 @@ spec:
                 and clientPods PerRound do not tell; use spec.strategy.maxExamples
               optionalOldSelf: true
               reason: FieldValueForbidden
-              rule: oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.weighting
-                != 'Examples' || self.clientPods != 'PerRound' && !self.clientGroups.exists(g,
-                (has(g.trainer) && !g.trainer.contains(':')))
+              rule: 'oldSelf.hasValue() || !has(self.strategy.maxWeightRatio) || self.strategy.?weighting.orValue(self.?privacy.?differential.?unit.orValue('''')
+                == ''Client'' ? ''Uniform'' : ''Examples'') != ''Examples'' || self.clientPods
+                != ''PerRound'' && !self.clientGroups.exists(g, (has(g.trainer) &&
+                !g.trainer.contains('':'')))'
             - fieldPath: .evaluation.modes
               message: the evaluator lacks the personal layers of model.exclude; set
                 it to [Clients]
@@ -2194,7 +2196,8 @@ spec:
               message: must be Uniform with differential privacy for clients
               reason: FieldValueInvalid
               rule: '!has(self.privacy) || !has(self.privacy.differential) || self.privacy.differential.unit
-                != ''Client'' || self.strategy.weighting == ''Uniform'''
+                != ''Client'' || self.strategy.?weighting.orValue(''Uniform'') ==
+                ''Uniform'''
             - fieldPath: .strategy.parameters.byzantine
               message: 'is too high: clientsPerRound must be at least 2 * byzantine
                 + 3'
@@ -3777,6 +3780,10 @@ spec:
                   hasHalves:
                     description: True if clients may hold and transfer tensors in
                       16 bits.
+                    type: boolean
+                  keepsInitial:
+                    description: True if the model of round 0 is kept, since it is
+                      the reference of the training, as for DPO.
                     type: boolean
                 required:
                 - bytes

@@ -3426,6 +3426,9 @@ spec:
                   hasHalves:
                     description: True if clients may hold and transfer tensors in 16 bits.
                     type: boolean
+                  keepsInitial:
+                    description: True if the model of round 0 is kept, since it is the reference of the training, as for DPO.
+                    type: boolean
                 required:
                 - bytes
               volume:

@@ -5,9 +5,9 @@ Made by `make generate` from the classes and functions marked with `fedjob_proto
 
 from collections.abc import Mapping
 from pkgutil import resolve_name
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
-from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator
+from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator, model_validator
 
 from fedjob_protocol._schemas.family_table import FAMILIES
 from fedjob_protocol._schemas.study_parameters import StudyParameters
@@ -294,6 +294,12 @@ class ColumnRule(Message):
         if not factor:
             raise ValueError("must not be 0")
         return factor
+
+    @model_validator(mode="after")
+    def _spells_codes(self) -> Self:
+        if self.verbatim and any(isinstance(cell, float) for cell in self.missing):
+            raise ValueError("with verbatim, put each missing code in quotes, since the number 250.10 is 250.1")
+        return self
 
 
 class FileFormat(Message):

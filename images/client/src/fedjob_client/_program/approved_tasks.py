@@ -43,7 +43,16 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         compared_fields = {"question", "states"}
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
-        compared_fields = {"destination", "config", "seeds", "must_read", "best_round", "sum_rule", "sum_url", "queries"}
+        compared_fields = {
+            "destination",
+            "config",
+            "seeds",
+            "must_read",
+            "best_round",
+            "sum_rule",
+            "sum_url",
+            "queries",
+        }
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}

@@ -15,6 +15,7 @@ from fedjob_operator._report.methods.phrases import counted
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.project import project_methods
 from fedjob_protocol._formula.tree import SITE
+from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
@@ -205,7 +206,7 @@ def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject,
         yield reworded["curves"]
     elif report.survival:
         comparison = ", and compared by the log-rank test" if report.log_rank else ""
-        variance = "" if report.lacks_survival_errors else " with Greenwood's variance"
+        variance = "" if Paper.of(report).lacks_survival_errors else " with Greenwood's variance"
         yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method{variance}{comparison}."
     if report.proportional_hazards:
         yield "Proportional hazards were checked by score tests of a linear change of each effect with time."
