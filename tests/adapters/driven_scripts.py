@@ -8,7 +8,7 @@ import pytest
 
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._reproducibility import library_seeds
-from fedjob_client._scripts.messages import Initialize, Launch, StepRequest, TakeReference
+from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
@@ -73,8 +73,8 @@ class OneClientJob:
     def _requests(self, steps):
         self.ready = yield None
         self.models.setdefault(0, (yield Initialize()))
-        if (description := self.ready.model.description) and description.is_reference:
-            yield TakeReference(params=self.models[0])
+        description = self.ready.model.description
+        self._reference = self.models[0] if description and description.is_reference else None
         for step in steps:
             number = int(step[1:])
             if step.startswith("s"):
@@ -96,7 +96,9 @@ class OneClientJob:
 
     def _request(self, number, base, training):
         params = {name: array.copy() for name, array in self.models[base].items()}
-        return StepRequest(round=number, params=params, training=training, kept=dict(self.kept[base]), columns=())
+        reference, self._reference = self._reference, None
+        kept = dict(self.kept[base])
+        return StepRequest(round=number, params=params, training=training, kept=kept, columns=(), reference=reference)
 
     def outcome(self):
         """Return all models, bit by bit, and the metrics of the trainings."""

@@ -5,6 +5,7 @@ import pytest
 import yaml
 from safetensors.numpy import save_file
 
+from tests.adapters.test_reference_jobs import COMPARING
 from tests.adapters.tiny_bases import write_base
 from tests.integration.federation.jobs import training
 from tests.support.own_code import write_files
@@ -30,25 +31,6 @@ class KeptAdam(TorchTrainer):
     def make_optimizer(self, parameters, config):
         return self.optimizer
 """
-COMPARING = """
-import copy, torch
-from types import SimpleNamespace
-from fedjob_client import script
-from fedjob_client.script._frameworks.reference import Reference
-
-model = torch.nn.Linear(1, 1, bias=False)
-other = copy.deepcopy(model).requires_grad_(False)
-unwrapping = SimpleNamespace(unwrap_model=lambda module: module)
-reference = Reference(SimpleNamespace(model=model, ref_model=other, accelerator=unwrapping, args=None))
-
-def evaluate():
-    return {"distance": (model.weight - other.weight).item(), "num_examples": 60}
-
-for epoch in script.rounds(model, keep=[reference], evaluate=evaluate):
-    model.weight.data += other.weight
-    epoch.report(num_examples=60)
-"""
-"""It has a reference as TRL's trainers do, and adds that to the model in each round."""
 
 
 @pytest.fixture(scope="module")

@@ -148,6 +148,8 @@ class Loaded:
 
     def take_initial(self, params: Params | None) -> None:
         """Give the model of round 0 to the job's script, and to any that replaces it."""
+        if self.initial is not None and params is not self.initial:  # a process takes only one
+            self.end_script()
         self.initial = params
         if script := script_of(self.current_trainer):
             script.initial = params

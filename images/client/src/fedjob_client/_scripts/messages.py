@@ -139,13 +139,6 @@ class SavePretrained:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TakeReference:
-    """Gives a new process the job's initial model, if that is its reference. The answer is ``None``."""
-
-    params: Params
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class StepRequest:
     """Asks for a training or an evaluation. The answer is a `StepResult`."""
 
@@ -158,6 +151,8 @@ class StepRequest:
     columns: tuple[str, ...]
     room: Bytes | None = None
     """Shared memory for the result of a training."""
+    reference: Params | None = None
+    """In a process's first step: the job's initial model, if that is its reference."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

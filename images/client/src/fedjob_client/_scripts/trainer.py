@@ -31,7 +31,6 @@ from fedjob_client._scripts.messages import (
     SavePretrained,
     StepRequest,
     StepResult,
-    TakeReference,
 )
 from fedjob_client._scripts.process import ScriptError, ScriptProcesses
 from fedjob_client.errors import (
@@ -248,8 +247,6 @@ class ScriptTrainer(Stateful):
         self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds))[0]
         self._has_loaded = False
         """True once the process has got a model from the job."""
-        self._reference: Params | None = None
-        """The value of `initial` that the process has got."""
         self._startup_seconds = time.monotonic() - began
         self._note(self.ready.observed)
 
@@ -280,24 +277,13 @@ class ScriptTrainer(Stateful):
             _log.warning("starting the script again, since its process has ended")
             self.processes.close()
             self._start()
-        description = self.ready.model.description
-        if isinstance(requests[0], StepRequest) and description and description.is_reference:
-            self._give_reference(watch)
+        if not self._has_loaded and (description := self.ready.model.description) and description.is_reference:
+            if self.initial is None and isinstance(requests[0], StepRequest):
+                raise ScriptFaultError(NO_REFERENCE)
+            requests = [replace(r, reference=self.initial) if isinstance(r, StepRequest) else r for r in requests]
         self._has_loaded |= not isinstance(requests[0], Initialize)
         self.processes.send(requests)
         return self._answers(watch)
-
-    def _give_reference(self, watch: Callable[[], None]) -> None:
-        if self.initial is None:
-            raise ScriptFaultError(NO_REFERENCE)
-        if self._reference is self.initial:
-            return
-        if self._has_loaded:  # personal layers belong to the reference with their first values
-            self.processes.close()
-            self._start()
-        self.processes.send([TakeReference(params=self.initial)] * self._ranks)
-        self._answers(watch)
-        self._reference = self.initial
 
     def _answers(self, watch: Callable[[], None]) -> list[Any]:
         try:

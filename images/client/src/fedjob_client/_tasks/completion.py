@@ -58,8 +58,7 @@ def completion(
         unread = (*unread_data_settings, *(report.unread or ())) if update.examples else ()
         if privacy and privacy.differential:  # others would show the branches that a right trainer has taken
             unread = tuple(name for name in unread if name in must_read)
-        if unread != (report.unread or ()):
-            report = report.model_copy(update={"unread": unread or None})
+        report = report.model_copy(update={"unread": unread or None})
         return replace(update, report=disclosed(report, privacy))
 
     return complete

@@ -19,16 +19,7 @@ from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._reproducibility.library_seeds import seed_libraries
-from fedjob_client._scripts.messages import (
-    Change,
-    Initialize,
-    Observed,
-    Ready,
-    SavePretrained,
-    StepRequest,
-    StepResult,
-    TakeReference,
-)
+from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
 from fedjob_client._scripts.shared_memory import Room
 from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._scripts.step_pipe import PipedMeter
@@ -149,23 +140,20 @@ class _Session:
             yield from self._answer(link().receive(), save)
 
     def _answer(
-        self, request: Initialize | SavePretrained | TakeReference | StepRequest, save: Callable[[str], None]
+        self, request: Initialize | SavePretrained | StepRequest, save: Callable[[str], None]
     ) -> Iterator[Round]:
         if isinstance(request, SavePretrained):
             with self._model.evaluating(request.params):
                 save(request.folder)
             link().send(None)
             return
-        if isinstance(request, TakeReference):
-            assert self._reference is not None
-            self._model.load(request.params)
-            self._reference.take()
-            link().send(None)
-            return
         if isinstance(request, Initialize):
             link().send({} if self._rank else self._initial(request))
             return
         link().round = request.round
+        if self._reference and request.reference:  # personal layers still have their first values
+            self._model.load(request.reference)
+            self._reference.take()
         if self._client.column_order:
             self._client.column_order.adopt(request.columns)
         # Before the model is loaded, since a kept module may share tensors with it.

@@ -312,7 +312,10 @@ def reference_model(context: Context) -> ModelOrigin | None:
     """Return where a client downloads the model of round 0, if it needs that in every step."""
     digest = context.status.initial_digest
     size = context.status.model_size
-    if digest is None or size is None or not size.keeps_initial:
-        return None
-    url = (context.leader.url or "") + model_path(0)
-    return ModelOrigin(round=0, digest=digest, model_url=url, max_model_bytes=context.spec.model.max_bytes)
+    return served_model(context, 0, digest) if digest and size and size.keeps_initial else None
+
+
+def served_model(context: Context, number: int, digest: str) -> ModelOrigin:
+    """Return where a client downloads a committed model of this job."""
+    url = (context.leader.url or "") + model_path(number)
+    return ModelOrigin(round=number, digest=digest, model_url=url, max_model_bytes=context.spec.model.max_bytes)

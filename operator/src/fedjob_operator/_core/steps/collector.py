@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Generic
 
 from fedjob_operator._api.resolve import has_on_demand_pods, num_clients
-from fedjob_operator._core.scheduling.startup import reference_model
+from fedjob_operator._core.scheduling.startup import reference_model, served_model
 from fedjob_operator._core.state.actions import AskClients
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Exchange, PodRole, PodView, Reply
@@ -25,8 +25,6 @@ from fedjob_operator._core.steps.group_batches import with_group_batches
 from fedjob_operator._core.steps.hosts import by_pod
 from fedjob_operator._core.steps.secure_sums import Refused, refusal, sum_of, view_of
 from fedjob_operator._core.steps.secure_totals import Inputs, begin, total, unmasked
-from fedjob_protocol._codes.routes import model_path
-from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._privacy.secure_api import SumName
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic
@@ -164,17 +162,13 @@ class Collector(Generic[QuestionT, ResultT]):
     def _task(self, attempt: int | None) -> StepTask:
         context = self.context
         model = self.state.model
-        origin = None
-        if model is not None:
-            url = (context.leader.url or "") + model_path(model.round)
-            origin = ModelOrigin(**dict(model), model_url=url, max_model_bytes=context.spec.model.max_bytes)
         return StepTask(
             job_uid=context.job.training_uid,
             purpose=self.statistic.purpose,
             round=self._round,
             clients=(0,),  # a placeholder, which `_call` replaces
-            origin=origin,
-            initial=reference_model(context) if origin else None,
+            origin=served_model(context, model.round, model.digest) if model else None,
+            initial=reference_model(context) if model else None,
             masked_attempt=attempt,
             question=self.state.question,
         )

@@ -17,7 +17,7 @@ from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_faults import settings_to_read
 from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
-from fedjob_operator._core.scheduling.startup import model_origin, reference_model
+from fedjob_operator._core.scheduling.startup import model_origin, reference_model, served_model
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
 from fedjob_operator._core.state.clients import client_group, pod_clients
 from fedjob_operator._core.state.context import Context
@@ -138,9 +138,8 @@ def _training_work(
         sum_path = PARTY_READY_PATH.format(round_number=number, client=pod.index)
     else:
         sum_path = SUM_PATH.format(round_number=number, clients=range_name(pod_clients(job, pod.index)))
-    model_url = _aggregator_url(context, model_path(base.round))
     return {
-        "origin": ModelOrigin(**dict(base), model_url=model_url, max_model_bytes=job.spec.model.max_bytes),
+        "origin": served_model(context, base.round, base.digest),
         "initial": reference_model(context),
         "config": training_config(job, round_number=number, index=pod.index),
         "seeds": {index: training_seed(seed=job_seed(job), round_number=number, index=index) for index in clients},
