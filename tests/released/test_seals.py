@@ -10,7 +10,10 @@ from fedjob._engine.migration import check_movable
 from fedjob._errors import ResultError
 from fedjob._local.folder import RunFolder
 from fedjob_operator._api.spec import ClientGroup
+from fedjob_operator._api.status_pods import Images
+from fedjob_protocol._codes.reasons import Reason
 from tests.released.releases import SINCE_0_5, roughly
+from tests.support.builders import CLUSTER, seen, settled
 
 pytestmark = [
     pytest.mark.parametrize("release", SINCE_0_5, ids=str),
@@ -35,3 +38,17 @@ def test_a_run_with_other_sites_is_held(release, name, tmp_path):
     spec = job.spec.model_copy(update={"client_groups": (ClientGroup(name="sites", replicas=3, external={}),)})
     with pytest.raises(ResultError, match=r"was not changed.*finish the run with that release"):
         check_movable(folder, job.model_copy(update={"spec": spec}))
+
+
+@pytest.mark.parametrize("suspend", [False, True])
+def test_a_job_on_a_cluster_is_held(release, name, suspend, tmp_path):
+    job = RunFolder(release.restore(tmp_path / "seals", "seals") / name).load()
+    images = Images(client="client:0", aggregator="aggregator:0")
+    spec, status = job.spec.model_copy(update={"suspend": suspend}), job.status.model_copy(update={"images": images})
+
+    held, last = settled(job.model_copy(update={"spec": spec, "status": status}), seen().checked(), platform=CLUSTER)
+
+    assert not last.actions
+    assert (held.status.reason, held.status.images) == (Reason.OTHER_RELEASE, images)
+    assert "its masked sum is sealed" in held.status.message
+    assert (held.status.secure_sum, held.status.current_round.number) == (status.secure_sum, status.secure_sum.round)

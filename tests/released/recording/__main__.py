@@ -11,6 +11,7 @@ from tests.released.outputs import output_keys
 from tests.released.recording.algorithms import write_algorithms
 from tests.released.recording.clients import write_clients
 from tests.released.recording.federation import write_federation
+from tests.released.recording.groups import write_groups
 from tests.released.recording.optimizers import write_optimizers
 from tests.released.recording.plans import write_plans
 from tests.released.recording.project import write_project
@@ -72,6 +73,7 @@ PARTS = {
     "optimizers": partial(write_optimizers, ADAPTERS),
     "plans": partial(written_by, write_plans),
     "seals": partial(written_by, write_seals),
+    "groups": partial(written_by, write_groups),
     "numpy-script": partial(write_script, "numpy_script.py", ADAPTERS),
     "torch-script": partial(write_script, "torch_script.py", ADAPTERS),
     "project": partial(written_by, write_project),

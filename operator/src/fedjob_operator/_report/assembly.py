@@ -14,7 +14,7 @@ from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.learning import history, training_history
 from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods.protection import omissions
-from fedjob_operator._report.methods.regression import caveats, reports_effects
+from fedjob_operator._report.methods.regression import caveats, reports_effects, withholds_intervals
 from fedjob_operator._report.performance import overall_figures, site_metrics
 from fedjob_operator._report.privacy import privacy_document
 from fedjob_operator._report.project import project_notes, project_sample, project_warnings
@@ -102,7 +102,10 @@ def _metrics_by_site(results: JobResults, *, is_binary: bool) -> dict[str, dict[
 def _coefficients(results: JobResults) -> tuple[Coefficient, ...]:
     if results.preparation is None or not reports_effects(results):
         return ()
-    return coefficients(results.survey.sites, results.preparation, results.final.fit, results.tensors)
+    fit = results.final.fit
+    if fit and withholds_intervals(results):
+        fit = fit.model_copy(update={"degrees_of_freedom": 0})  # which leaves only the estimates
+    return coefficients(results.survey.sites, results.preparation, fit, results.tensors)
 
 
 def _descriptive_tables(results: JobResults) -> tuple[tuple[Row, ...], tuple[Variable, ...]]:

@@ -4,7 +4,9 @@ import numpy as np
 import pandas as pd
 import pytest
 from scipy.special import log_expit
+from scipy.stats import linregress
 
+from fedjob_protocol._numerics.distributions import p_value
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design import model_matrix as design
 from fedjob_workloads._studies.mixed import linear, quadrature
@@ -60,9 +62,34 @@ def test_the_higher_of_two_maxima_wins():
     assert study(table, "score ~ 1" + RANDOM).regression.site_deviation > 3
 
 
+SIX = trial(6, (30,) * 6, spread=1.5)
+
+
+def test_a_term_of_whole_sites_is_tested_as_in_a_regression_of_their_means():
+    means = SIX.groupby("centre")[["beds", "score"]].mean()
+    beds, expected = effects(study(SIX, "score ~ beds" + RANDOM))["beds"], linregress(means.beds, means.score)
+    assert p_value(beds.estimate / beds.standard_error, beds.degrees_of_freedom) == pytest.approx(expected.pvalue, 1e-5)
+
+
 @pytest.mark.slow
-def test_a_term_of_whole_sites_draws_a_warning():
-    assert any("only whole sites differ in beds;" in each for each in study(TABLE, "score ~ beds" + RANDOM).warnings)
+@pytest.mark.parametrize("outcome", ["score", "ill"])
+def test_only_the_terms_of_whole_sites_have_their_degrees_of_freedom(outcome):
+    table = SIX.assign(region=np.array(["a", "b", "c"])[SIX.centre % 3])
+    result = study(table, f"{outcome} ~ region + beds + I(2 * beds) + ward" + RANDOM, by="region")
+    adjusted, crude = effects(result), effects(result, "crude")
+    assert [adjusted[name].degrees_of_freedom for name in ("region=b", "beds", "ward=west")] == [2, 2, None]
+    assert [crude[name].degrees_of_freedom for name in ("region=b", "beds", "ward=west")] == [3, 4, None]
+    tests = [(test.method, test.residual_degrees_of_freedom) for test in result.regression.tests]
+    assert tests == [("F", 2), ("Wald", None)]
+
+
+@pytest.mark.slow
+def test_a_treatment_of_whole_sites_and_their_spline_have_these_degrees_too():
+    table = SIX.assign(arm=np.array(["a", "b"])[SIX.centre % 2])
+    (overall,) = study(table, "score ~ arm + age" + RANDOM, effect="arm").effects.overall
+    assert {each.degrees_of_freedom for each in (*overall.means, *overall.differences)} == {4}
+    (spline,) = study(table, "score ~ ns(beds, knots = 300, Boundary.knots = c(200, 400))" + RANDOM).splines
+    assert spline.degrees_of_freedom == 3
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ effects has to know that, so it is said in the methods and again below their tab
 table: a confounder that is filled with its mean leaves a useless treatment with an effect.
 """
 
+import re
 from collections.abc import Iterator
 
 from fedjob_operator._api.resolve import built_in_parameter
@@ -23,6 +24,16 @@ def reports_effects(results: JobResults) -> bool:
     if not results.regression or results.preparation is None:
         return False
     return not (results.preparation.only_predicts and filled_columns(results, results.preparation))
+
+
+def _ignores_patients(results: JobResults) -> bool:
+    """Return whether the errors take a patient's rows for independent, as in a fit begun by a release up to 0.5."""
+    return results.has_dependent_rows and results.final.fit is not None and not results.final.fit.is_robust
+
+
+def withholds_intervals(results: JobResults) -> bool:
+    """Return whether such a fit has ended in a later release. A report that has had intervals keeps them."""
+    return _ignores_patients(results) and not re.match(r"0\.[1-5]\.", results.final.fingerprint.get("aggregator", ""))
 
 
 def caveats(results: JobResults) -> Iterator[str]:
@@ -46,6 +57,9 @@ def limitations(results: JobResults) -> Iterator[str]:
             yield f"{cause}. So the model serves only for prediction, and no effects are reported."
             return
         yield f"{cause}, and makes their intervals too narrow."
+    if _ignores_patients(results):
+        effect = "there are no intervals" if withholds_intervals(results) else "the intervals may be too narrow"
+        yield f"An earlier release took the rows of a patient for independent, so {effect}; start the job anew."
     spec = results.job.spec
     fit = results.final.fit
     if spec.privacy and spec.privacy.differential:
@@ -74,7 +88,7 @@ def assumptions(results: JobResults) -> Iterator[str]:
     if regression.assumptions:
         yield regression.assumptions
     preparation = results.preparation
-    has_clusters = preparation is not None and preparation.has_clusters
+    has_clusters = results.has_dependent_rows and not _ignores_patients(results)
     if regression.has_intercept and results.site_count > 1 and preparation:
         units = "patients" if has_clusters else "rows"
         yield f"{_intercepts(results, preparation)}, and {units} were taken as independent."

@@ -11,7 +11,7 @@ from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.types import dump
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
-from fedjob_operator._report.methods.regression import assumptions, reports_effects
+from fedjob_operator._report.methods.regression import assumptions, reports_effects, withholds_intervals
 from fedjob_protocol._tables.fit import NEWTON, Fit, FitState
 
 _NEWTON: Final = (
@@ -42,7 +42,7 @@ def training(results: JobResults) -> Iterator[str]:
     elif results.job.spec.model.init_from:
         yield "Training started from an earlier model in a file."
     yield from assumptions(results)
-    if fit and fit.estimates and reports_effects(results):
+    if fit and fit.estimates and reports_effects(results) and not withholds_intervals(results):
         uses_student_t = fit.degrees_of_freedom is not None
         distribution = "Student's t" if uses_student_t else "the normal distribution"
         is_weighted = results.preparation is not None and bool(results.preparation.class_weights)

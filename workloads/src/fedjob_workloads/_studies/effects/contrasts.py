@@ -76,7 +76,8 @@ class Fitted:
         if reason := self.obstacle(contrast):
             return Effect(reason=reason)
         variance = contrast @ self.covariance @ contrast
-        return _effect(float(contrast @ self.coefficients), float(variance), self.estimates.degrees_of_freedom)
+        degrees = self.estimates.between_sites(np.flatnonzero(contrast)) or self.estimates.degrees_of_freedom
+        return _effect(float(contrast @ self.coefficients), float(variance), degrees)
 
 
 def compared(means: Floats, covariance: Floats, degrees: int | None = None) -> dict[str, Any]:

@@ -43,4 +43,5 @@ def _wald_test(name: str, fitted: Fitted, contrasts: Floats) -> HypothesisTest |
         return None
     values = contrasts @ fitted.coefficients
     statistic = float(values @ np.linalg.solve(covariance, values))
-    return wald_test(name, statistic, len(values), fitted.estimates.cluster_degrees)
+    degrees = fitted.estimates.between_sites(np.nonzero(contrasts)[1]) or fitted.estimates.cluster_degrees
+    return wald_test(name, statistic, len(values), degrees)

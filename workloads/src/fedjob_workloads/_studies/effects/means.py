@@ -159,4 +159,5 @@ class Means(Task):
         if "crossed" in memory:
             crossed = memory["crossed"][group] / size @ gradients.T
             covariance += crossed + crossed.T
-        return compared(memory["means"][group] / size, covariance, self.fitted.estimates.degrees_of_freedom)
+        degrees = self.fitted.estimates.between_sites(np.nonzero(self.shifts(memory, group))[1])
+        return compared(memory["means"][group] / size, covariance, degrees or self.fitted.estimates.degrees_of_freedom)

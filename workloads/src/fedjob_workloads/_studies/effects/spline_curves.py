@@ -46,7 +46,7 @@ def spline_curves(fitted: Fitted, share: float) -> Iterator[Spline]:
             room -= len(fields["curves"])
         except FormulaError as error:
             fields["reason"] = str(error)
-        yield Spline(reference=axis.reference, degrees_of_freedom=fitted.estimates.degrees_of_freedom, **fields)
+        yield Spline(reference=axis.reference, degrees_of_freedom=axis.degrees, **fields)
 
 
 class _Axis:
@@ -61,6 +61,7 @@ class _Axis:
         self._fitted = fitted
         columns = enumerate(fitted.design.columns)
         self._columns = {position: column for position, column in columns if any(map(self._moves, column.term))}
+        self.degrees = fitted.estimates.between_sites(self._columns) or fitted.estimates.degrees_of_freedom
 
     def curves(self, most: int) -> list[EstimatedCurve]:
         """Return the curve of each group; raise `FormulaError` with the reason why there are none."""

@@ -6,11 +6,11 @@ classes warn where few or extreme sites make that variance unreliable.
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from typing_extensions import override
 
-from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._formula.tree import FormulaError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
@@ -23,8 +23,6 @@ from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN
 
-FEW_SITES: Final = 30
-"""Below this, Student's t with the sites' degrees of freedom is clearly wider than the normal distribution."""
 EXTREME_DEVIATION: Final = 4.0
 """The standard deviation of the sites' log odds above which the quadrature may be inexact."""
 
@@ -46,22 +44,20 @@ class _MixedModel(Model):
         return GlmModel(self.view).at_one_site(design, frame, is_robust=is_robust)
 
     @override
+    def with_degrees(self, estimates: Estimates) -> Estimates:
+        """Count as nlme does: the sites, less the intercept and the columns in which only whole sites differ."""
+        columns = zip(self.view.design.columns, self.view.memory(SCATTER)["varies"], strict=True)
+        constant = {column.name for column, varies in columns if column.factors and not varies}
+        positions = [at for at, name in enumerate(estimates.names) if name in constant and at not in estimates.reasons]
+        degrees = max(self.view.site_count - 1 - len(positions), 1)
+        return replace(estimates, site_degrees=dict.fromkeys(positions, degrees))
+
+    @override
     def warnings(self, estimates: Estimates) -> Iterable[str]:
-        view = self.view
-        varies_within_sites = view.memory(SCATTER)["varies"]
         if estimates.site_deviation == 0:
             yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
-        if view.site_count == 2:
+        if self.view.site_count == 2:
             yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
-        constant = []
-        for position, column in enumerate(view.design.columns):
-            is_intercept = not column.factors
-            has_estimate = position not in estimates.reasons
-            if has_estimate and not is_intercept and not varies_within_sites[position]:
-                constant.append(column.name)
-        if constant and view.site_count < FEW_SITES:
-            problem = f"only whole sites differ in {shortened(constant, 4)}"
-            yield f"{problem}; with fewer than {FEW_SITES} sites, the interval of such a term is likely too narrow"
 
 
 class LinearMixedModel(_MixedModel):

@@ -191,7 +191,8 @@ def _standard_errors(words: Wording, reworded: Mapping[Subject, str]) -> Iterato
     else:
         yield "Standard errors were model-based."
     has_degrees = any(term.adjusted.degrees_of_freedom for term in fit.coefficients)
-    distribution = "t" if has_degrees else "normal"
+    t = "normal or, for a property of whole sites, the t" if words.formula.has_random_intercept else "t"
+    distribution = t if has_degrees else "normal"
     yield (
         f"We report {words.ratio or 'coefficient'}s with Wald 95 % confidence intervals and two-sided p values "
         f"from the {distribution} distribution, without correction for multiple tests."
@@ -200,7 +201,7 @@ def _standard_errors(words: Wording, reworded: Mapping[Subject, str]) -> Iterato
 
 def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject, str]) -> Iterator[str]:
     if report.tests:
-        tests = _TEST_NAMES.get(report.tests[0].method, "Wald tests")
+        tests = " or ".join(dict.fromkeys(_TEST_NAMES.get(test.method, "Wald tests") for test in report.tests))
         yield f"Interactions and terms with several coefficients were tested jointly by {tests}."
     if "curves" in reworded:
         yield reworded["curves"]

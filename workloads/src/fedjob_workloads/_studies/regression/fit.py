@@ -15,7 +15,7 @@ The columns of the design are standardised. A step's *gain* is the decrease of t
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -111,6 +111,12 @@ class Estimates:
     clusters: int | None = None
     cluster_degrees: int | None = None
     """The clusters less one, if they are few."""
+    site_degrees: Mapping[int, int] = field(default_factory=dict)
+    """With random intercepts, the degrees of freedom of each column in which only whole sites differ."""
+
+    def between_sites(self, positions: Iterable[int]) -> int | None:
+        """Return the degrees of freedom between sites, if these parameters include such a column."""
+        return next(filter(None, map(self.site_degrees.get, positions)), None)
 
     def effect(self, position: int) -> Effect:
         """Return the estimate of one parameter."""
@@ -119,7 +125,8 @@ class Estimates:
         if reason := self.reasons.get(position):
             return Effect(reason=reason)
         error = math.sqrt(max(self.covariance[position, position], 0))
-        return Effect(estimate=self.values[position], standard_error=error, degrees_of_freedom=self.degrees_of_freedom)
+        degrees = self.site_degrees.get(position, self.degrees_of_freedom)
+        return Effect(estimate=self.values[position], standard_error=error, degrees_of_freedom=degrees)
 
 
 def has_converged(memory: Memory) -> bool:

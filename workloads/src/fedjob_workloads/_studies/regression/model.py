@@ -54,6 +54,10 @@ class Model(ABC):
         """
         return None
 
+    def with_degrees(self, estimates: Estimates) -> Estimates:
+        """Return a fit with the degrees of freedom that its estimator cannot know."""
+        return estimates
+
     def warnings(self, estimates: Estimates) -> Iterable[str]:  # noqa: ARG002 - for subclasses
         """Return the warnings about the main fit that only this kind of regression has."""
         return ()

@@ -62,7 +62,7 @@ class RegressionSection(Section):
     @cached_property
     def estimates(self) -> Estimates:
         """The model with all terms, once `MAIN` is done."""
-        return self.fit.estimates(self.view.memory(MAIN))
+        return self.model.with_degrees(self.fit.estimates(self.view.memory(MAIN)))
 
     @property
     def _is_weighted(self) -> bool:
@@ -206,7 +206,8 @@ class RegressionSection(Section):
 
     @cached_property
     def _estimates(self) -> dict[str, Estimates]:
-        return {name: estimator.estimates(self.view.memory(name)) for name, (_, estimator) in self._fits.items()}
+        fits = {name: estimator.estimates(self.view.memory(name)) for name, (_, estimator) in self._fits.items()}
+        return {name: self.model.with_degrees(estimates) for name, estimates in fits.items()}
 
     def _crude_effect(self, column: Column) -> Effect | None:
         if column.term not in self._crude_terms:
@@ -261,7 +262,7 @@ class RegressionSection(Section):
             for position, column in enumerate(columns)
         )
         threshold_positions = range(len(columns), len(main.names))  # only an ordinal model has any
-        test_of = self._deviance_test if self._compares_deviances else self._wald_test
+        test_of = self._deviance_test if self._compares_deviances and not main.site_degrees else self._wald_test
         tests = [test_of(term) for term in self._tested_terms]
         return Regression(
             coefficients=coefficients,
@@ -309,4 +310,4 @@ class RegressionSection(Section):
         if smallest_eigenvalue < 1e-10:  # the matrix has no inverse, as with fewer clusters than columns
             return None
         statistic = float(z_values @ np.linalg.solve(correlation, z_values))
-        return wald_test(label(term), statistic, len(z_values), main.cluster_degrees)
+        return wald_test(label(term), statistic, len(z_values), main.between_sites(positions) or main.cluster_degrees)
