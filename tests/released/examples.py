@@ -14,8 +14,9 @@ from tests.support.kubectl import command
 from tests.support.runs import fedjob
 from tests.support.tcp_ports import free_port
 
-WITH_ADAPTERS = ("15-", "50-", "52-", "54-", "55-", "58-")
-ONLY_ON_CLUSTERS = ("35-federation/job.yaml", "61-trees/cluster.yaml")
+WITH_ADAPTERS = ("15-", "37-", "50-", "52-", "54-", "55-", "58-")
+ONLY_ON_CLUSTERS = ("07-gpus/job.yaml", "61-trees/cluster.yaml")
+WITH_HUBS = ("35-federation/job.yaml", "36-recurring/job.yaml", "37-multi-cluster/job.yaml")
 WITH_DOWNLOADS = ("59-trl/job.yaml",)
 SHORTENED = {"58-monai/job.yaml": ("spec.rounds=2",)}
 
@@ -23,7 +24,7 @@ SHORTENED = {"58-monai/job.yaml": ("spec.rounds=2",)}
 def manifests(release):
     """Return the examples that `fedjob run` runs without a network."""
     names = (release.folder / "examples.txt").read_text().split()
-    return [name for name in names if name not in (*ONLY_ON_CLUSTERS, *WITH_DOWNLOADS)]
+    return [name for name in names if name not in (*ONLY_ON_CLUSTERS, *WITH_HUBS, *WITH_DOWNLOADS)]
 
 
 def run_example(release, name, folder):
@@ -39,7 +40,7 @@ def run_example(release, name, folder):
         options += ["--set", f"spec.data.path={write(folder / 'generated')}", "--set", "spec.rounds=2"]
         options += ["--set", "spec.data.maxTrainSamples=400", "--set", "spec.data.maxTestSamples=50"]
     if (script := file.with_name("make_data.py")).exists():
-        command(python, script)
+        command(python, script, cwd=script.parent)
     if file.with_name("src").is_dir():
         offline = ("--quiet", "--no-deps", "--no-index", "--no-build-isolation", "--target", folder / "site")
         command(python, "-m", "pip", "install", *offline, file.parent)

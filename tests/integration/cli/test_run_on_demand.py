@@ -100,8 +100,15 @@ def test_a_trainer_with_state_reads_tables_that_need_a_second_question(tmp_path)
 
 
 @pytest.mark.slow
-def test_hosts_with_personal_layers_evaluate_before_the_evaluator(tmp_path):
-    spec = {"model": {"name": "mlp", "exclude": ["w2", "b2"]}, "evaluation": {"modes": ["Evaluator", "Clients"]}}
+def test_hosts_evaluate_their_personal_layers(tmp_path):
+    spec = {"model": {"name": "mlp", "exclude": ["w2", "b2"]}, "evaluation": {"modes": ["Clients"]}}
+    last = same_in_turns(packed_job(tmp_path, 4, 2, **IN_TURNS | spec))[-1]
+    assert len(last.client_evaluations) == 4
+
+
+@pytest.mark.slow
+def test_hosts_evaluate_before_the_evaluator(tmp_path):
+    spec = {"evaluation": {"modes": ["Evaluator", "Clients"]}}
     last = same_in_turns(packed_job(tmp_path, 4, 2, **IN_TURNS | spec))[-1]
     assert len(last.client_evaluations) == 4
     assert {"accuracy", "clients/accuracy"} <= last.metrics.keys()

@@ -85,7 +85,8 @@ class Scaling(Fine):
 
 class Once(Fine):
     def step(self):
-        return VELOCITY.pop("w")
+        is_first = CACHE.setdefault("first", self.index) == self.index
+        return (VELOCITY if is_first else {})["w"]
 
 
 class Noisy(Fine):
@@ -111,14 +112,18 @@ def write_job(folder, trainer, **group):
 
 
 @pytest.mark.parametrize(
+    ("trainer", "name"), [("Global", "VELOCITY"), ("Counting", "Counting.seen"), ("SharedModel", "MODEL")]
+)
+def test_state_in_a_global_is_an_error_also_for_one_client(tmp_path, trainer, name):
+    done = fedjob("try", write_job(tmp_path, trainer, replicas=1), cwd=tmp_path)
+    (line,) = done.stderr.splitlines()
+    assert done.returncode == 1
+    assert line.startswith(f"fedjob: the trainer's state cannot be stored: a training changes mine.{name},")
+
+
+@pytest.mark.parametrize(
     ("trainer", "found"),
-    [
-        ("Global", "gives another update (changed: mine.VELOCITY)"),
-        ("Counting", "gives another update (changed: mine.Counting.seen)"),
-        ("SharedModel", "gives another update (changed: mine.MODEL)"),
-        ("Scaling", "gives another update (changed: mine.POOL)"),
-        ("Once", "fails with KeyError: 'w' (mine.py"),
-    ],
+    [("Scaling", "gives another update (changed: mine.POOL)"), ("Once", "fails with KeyError: 'w' (mine.py")],
 )
 def test_a_leak_is_an_error_if_clients_share_a_process(tmp_path, trainer, found):
     done = fedjob("try", write_job(tmp_path, trainer, clientsPerPod=2), cwd=tmp_path)
@@ -130,10 +135,10 @@ def test_a_leak_is_an_error_if_clients_share_a_process(tmp_path, trainer, found)
 
 
 def test_a_leak_is_a_warning_if_each_client_has_a_process(tmp_path):
-    file = write_job(tmp_path, "Global")
+    file = write_job(tmp_path, "Scaling")
     done = fedjob("try", file, "--client", "2", "-o", "json", cwd=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert "warning: trainer mine:Global shares state" in done.stderr
+    assert "warning: trainer mine:Scaling shares state" in done.stderr
     assert json.loads(done.stdout)["isolation"] == "Leaks"
     with pytest.warns(FedjobWarning, match="after client 1, client 0 .* keep clientsPerPod at 1"):
         Job.from_yaml(file).try_client()
@@ -142,7 +147,7 @@ def test_a_leak_is_a_warning_if_each_client_has_a_process(tmp_path):
 def test_a_leak_is_an_error_if_a_run_would_pack_the_clients(tmp_path, monkeypatch):
     monkeypatch.setattr(hosting, "this_machine", lambda: Machine(cores=2, memory_bytes=10**9))
     with pytest.raises(ProgramError, match=r"shares state.*a run on this machine would choose 50"):
-        Job.from_yaml(write_job(tmp_path, "Global", replicas=100)).try_client()
+        Job.from_yaml(write_job(tmp_path, "Scaling", replicas=100)).try_client()
 
 
 @pytest.mark.parametrize(
@@ -168,14 +173,13 @@ def test_each_step_has_the_threads_of_a_run(tmp_path):
 
 
 def test_a_single_client_is_not_checked(tmp_path):
-    with pytest.warns(FedjobWarning, match=r"changes mine\.VELOCITY.* a restart loses"):
-        assert "isolation" not in Job.from_yaml(write_job(tmp_path, "Global", replicas=1)).try_client()
+    assert "isolation" not in Job.from_yaml(write_job(tmp_path, "Scaling", replicas=1)).try_client()
 
 
 def test_state_in_a_global_fails_a_group_that_is_declared_stateless(tmp_path):
     done = fedjob("try", write_job(tmp_path, "OnlyGlobal", stateless=True), cwd=tmp_path)
     assert done.returncode == 1
-    assert "stateless: a training changes mine.VELOCITY" in done.stderr
+    assert "a training changes mine.VELOCITY" in done.stderr
 
 
 def digits(folder, clients, *, data=(), **spec):

@@ -45,7 +45,8 @@ class GoingOn:
         if error or self._is_done():
             super().end(error)
             return
-        self.drivers.clear()  # the loop of this platform returns once its job is finished
+        while self.drivers:  # the loop of this platform returns once its job is finished
+            self.drivers.pop().alive = False
         self.simulation.later(3.0, self._start_operator)
 
 

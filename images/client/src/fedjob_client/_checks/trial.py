@@ -25,7 +25,9 @@ from fedjob_client.errors import (
     ClientError,
     DataError,
     SettingsError,
+    StateError,
     TrainerError,
+    UnscaledError,
     explained,
     input_hint,
 )
@@ -161,7 +163,7 @@ def _check_leaks(orders: Orders, check: LeakCheck, trial: "Trial", began: float)
         sys.stdout.flush()
         sys.exit(f"fedjob: {verdict.text}; or set clientsPerPod: 1 ({check.packing})")
     else:
-        warning = f"{verdict.text}; until then, keep clientsPerPod at 1, and expect another model after a restart"
+        warning = f"{verdict.text}; until then, keep clientsPerPod at 1"
     return warning
 
 
@@ -202,8 +204,8 @@ def _run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpt
 if __name__ == "__main__":
     try:
         main()
-    except (ArchitectureError, DataError, SettingsError) as error:  # a traceback would only show our code
-        sys.exit(f"fedjob: {error}")
+    except (ArchitectureError, DataError, SettingsError, StateError, UnscaledError) as error:
+        sys.exit(f"fedjob: {error}")  # a traceback would only show our code
     except ClientError as error:
         tried = read_config(os.environ)
         is_our_finding = tried is not None and tried.stateless and error.__cause__ is None
