@@ -11,7 +11,7 @@ import numpy as np
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol._codes import routes
 from fedjob_protocol._messages.party_api import PartyView, ReadyWithReports, RevealTask
-from fedjob_protocol._privacy.masked_arrays import masked_array
+from fedjob_protocol._privacy.masked_arrays import masked_blocks
 from fedjob_protocol._privacy.masks import removal, with_wide_masks
 from fedjob_protocol._privacy.secure_api import Purpose, SumName
 from fedjob_protocol._steps.api import StepView
@@ -97,7 +97,7 @@ class Secrecy:
         is_stored = lines == [f"{name.purpose} {name.round} {seal}"]
         require(is_stored, f"party {party} reveals before the seal is on its disk: {name}")
         data, masks = self._masked[name, party], removal([view.seed])
-        readings = with_wide_masks(data, masks), masked_array(data, masks).tobytes()  # in either width
+        readings = with_wide_masks(data, masks), b"".join(masked_blocks([data], masks))  # in either width
         is_hidden = all(_looks_random(each[: len(data)]) for each in readings)
         require(is_hidden, f"the seed of party {party} alone unmasks its input: {name}")
         self.revealed.add(name)

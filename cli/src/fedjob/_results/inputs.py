@@ -82,19 +82,6 @@ class Inputs:
         return f"{PREDICT_PATH}?{query}" if query else PREDICT_PATH
 
 
-def read_inputs(path: Location) -> list[Any]:
-    """Read inputs from a file.
-
-    Args:
-        path: JSON with a list (``-`` for standard input), npz with the array ``x`` or a single one, or a table of
-            numbers.
-
-    Raises:
-        FedjobError: If it cannot be read, has another format, or has values that are not finite.
-    """
-    return _rows(path, read_input(path))
-
-
 def _parser(path: Location, raw: bytes) -> Callable[[Location, bytes], list[Any]]:
     """Choose the parser by the file's ending, or else by its first character."""
     by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}

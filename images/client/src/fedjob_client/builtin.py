@@ -6,9 +6,8 @@ the loop over batches, and the metrics. Users may subclass it, so its own attrib
 For a table, the *preparation* is the encoding and scaling on which all sites have agreed before round 1.
 """
 
-import logging
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import cached_property
 from types import MappingProxyType
 from typing import Any, Final
@@ -40,7 +39,7 @@ from fedjob_client._models.softmax import known_classes
 from fedjob_client._models.weighted import weighted_gradient
 from fedjob_client.data.dataset import Dataset, Split, random_generator
 from fedjob_client.errors import DataError, SettingsError, TrainerError
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, TrainerFactory, Update
+from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients, patient_total
 from fedjob_protocol._registry.builtin import MODELS, implementation
@@ -48,7 +47,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import MAX_LABELS
-from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.config import Device, Role
 from fedjob_protocol.training import SgdParameters
 
 EVALUATION_ROWS: Final = 4096
@@ -58,8 +57,6 @@ COMPILED_CNN_WORK: Final = 2_000_000_000
 EVALUATION_SHARE: Final = 3
 """Ratio of the time to train on an example to the time to evaluate it."""
 WEIGHTS_NEED_CPU: Final = "data.parameters.classWeights work on the CPU only"
-
-_log = logging.getLogger(__name__)
 
 
 def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) -> Model:
@@ -431,7 +428,3 @@ def _step_size(config: TrainConfig, examples: int) -> float:
 
 def _shape(shapes: Mapping[str, tuple[int, ...]], name: str) -> str:
     return f"{name!r} with shape {list(shapes[name])}" if name in shapes else f"no {name!r}"
-
-
-built_in_factory: Callable[[ClientConfig], TrainerFactory]
-"""A released name. The import hook for old names takes it from `fedjob_client._tables.workload`."""

@@ -55,13 +55,6 @@ def masked_blocks(blocks: Iterable[bytes | memoryview], masks: Masks) -> Iterato
         yield masked.view(np.uint8).data
 
 
-def masked_array(data: bytes, masks: Masks) -> Sums:
-    """Return all of `masked_blocks` as one array."""
-    masked: Sums = np.append(np.frombuffer(data, dtype=SUM_TYPE), np.zeros(1, dtype=SUM_TYPE))
-    apply_masks([masked], masks)
-    return masked
-
-
 def unmask_array(total: Sums, check: Sums, seeds: Iterable[str]) -> None:
     """Remove the self masks in place from a sum of masked arrays. Raises `MasksError` if any mask is left.
 

@@ -6,7 +6,12 @@ import numpy as np
 import pytest
 
 from fedjob import FedjobError
-from fedjob._results.inputs import read_inputs
+from fedjob._results.inputs import Inputs
+
+
+def read_inputs(path):
+    inputs = Inputs(inputs=path, images=(), image_size=None, is_inverted=False, samples=0)
+    return inputs.content()["body"]["inputs"]
 
 
 def test_json_npz_and_csv_give_the_same_rows(tmp_path):

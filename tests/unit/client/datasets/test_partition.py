@@ -3,7 +3,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_client._datasets.partition import Parts, held_out_owners, owners, partition
+from fedjob_client._datasets.partition import Parts, held_out_owners, owners
 from fedjob_client._datasets.whole_groups import group_owners
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
@@ -13,6 +13,10 @@ SCHEMES = [scheme for scheme in PartitionScheme if scheme is not PartitionScheme
 
 def a_config(scheme: PartitionScheme, *, index: int = 0, count: int = 5, **values: float) -> PartitionConfig:
     return PartitionConfig.model_validate({"scheme": scheme, "index": index, "count": count, "seed": 3} | values)
+
+
+def partition(labels: np.ndarray, config: PartitionConfig) -> np.ndarray:
+    return Parts(owners(labels, config), config.count).of(config)
 
 
 def some_labels(examples: int = 600, classes: int = 10) -> np.ndarray:

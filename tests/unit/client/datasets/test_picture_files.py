@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image, ImageOps
 
-from fedjob_client.data.picture_files import _measure_conversion, check_picture, read_picture
+from fedjob_client.data.picture_files import _measure_conversion, read_picture
 from fedjob_client.errors import DataError
 
 NOISE = Image.fromarray(np.random.default_rng(0).integers(0, 256, (48, 64, 3), dtype=np.uint8))
@@ -61,11 +61,7 @@ def test_a_picture_is_turned_upright_once(orientation, kind):
 def test_a_file_that_is_cut_off_is_refused_without_its_name(tmp_path, kind):
     content, file = saved(NOISE, kind), tmp_path / "meier.png"
     file.write_bytes(content[: len(content) * 3 // 4])
-    for read in (
-        read_picture,
-        lambda path: check_picture(path, 10_000),
-        lambda path: _measure_conversion(path, 10_000, None),
-    ):
+    for read in (read_picture, lambda path: _measure_conversion(path, 10_000, None)):
         with pytest.raises(DataError, match=r"^is damaged or cut off$"):
             read(file)
 

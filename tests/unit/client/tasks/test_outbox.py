@@ -87,8 +87,6 @@ def test_failures_and_updates_that_exceed_the_sums_go_alone():
     outbox.add(1, update(1e30), TENSORS)
     outbox.add(2, FAILURE, TENSORS)
     assert (sealed(outbox), list(outbox.singles)) == (([0], 1), [1, 2])
-    outbox.sum_refused(FAILURE)
-    assert (outbox.seal(), outbox.singles[0]) == (None, FAILURE)
 
 
 def test_an_update_that_is_folded_in_part_never_leaves_the_host(monkeypatch):

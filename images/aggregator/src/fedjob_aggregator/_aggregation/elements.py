@@ -6,10 +6,9 @@ whatever order the uploaded file has. In each class, ``staged`` holds the upload
 """
 
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import groupby
-from typing import TypeAlias
 
 import numpy as np
 
@@ -17,14 +16,11 @@ from fedjob_aggregator._aggregation.accumulator import KernelChoice
 from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._messages.partial_sums import SumEntry
 from fedjob_protocol._numerics.accumulator import Values
-from fedjob_protocol._numerics.array_types import AnyArray, Floats
+from fedjob_protocol._numerics.array_types import AnyArray
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.quantization import is_narrow, weighted_pieces
 from fedjob_protocol._numerics.tensors import DType, Header
 from fedjob_protocol._steps.lazy_arrays import Tensors
-
-Elements: TypeAlias = Callable[[int, int], Floats]
-"""Return values of some consecutive elements, given the index of the first and their number."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

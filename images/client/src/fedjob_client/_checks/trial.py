@@ -185,15 +185,6 @@ def _compare(orders: Orders, check: LeakCheck, trial: "Trial", seconds: float) -
     return verdict, SET_ORDER if differs else None
 
 
-def call_once(config: ClientConfig, training: TrainingConfig) -> dict[str, Any]:
-    """Create a trainer, its initial model and one update, and evaluate the result if the trainer can.
-
-    Returns:
-        The results that were printed.
-    """
-    return _run_steps(config, training, TrialOptions(clients_evaluate=True)).results
-
-
 def _run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> "Trial":
     # Imported here, because it imports NumPy, which then reads its number of threads.
     from fedjob_client._checks.trial_steps import run_steps  # noqa: PLC0415

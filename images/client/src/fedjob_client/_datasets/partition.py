@@ -43,52 +43,22 @@ class Parts:
 
     def of(self, config: PartitionConfig) -> Array:
         """Return the rows of one part, ascending; raise `DataError` if it does not exist."""
-        _check_index(config)
+        if config.index >= config.count:
+            raise DataError(f"partition: part {config.index} of {config.count} does not exist; the first is 0")
         return self._rows[self._starts[config.index] : self._starts[config.index + 1]]
-
-
-def _check_index(config: PartitionConfig) -> None:
-    if config.index >= config.count:
-        raise DataError(f"partition: part {config.index} of {config.count} does not exist; the first is 0")
-
-
-def partition(labels: Array, config: PartitionConfig) -> Array:
-    """Return the rows of one client's part, ascending.
-
-    Args:
-        labels: Class or value of every example, ``(n,)``.
-        config: The scheme, the index of the part and the number of parts.
-
-    Raises:
-        DataError: There are too few examples, or the scheme needs classes and there are none.
-    """
-    _check_index(config)
-    return np.flatnonzero(owners(labels, config) == config.index)
-
-
-def held_out_part(labels: Array, held_out: Array, config: PartitionConfig) -> Array:
-    """Return the rows of one client's part of the held-out examples, ascending.
-
-    The held-out examples of each class are divided in the same proportions as its training examples, so that a client
-    is evaluated on the classes that it trains on. Without classes the sizes of the parts are proportional.
-
-    Args:
-        labels: Class or value of every training example, ``(n,)``.
-        held_out: Class or value of every held-out example.
-        config: As in `partition`.
-
-    Raises:
-        DataError: There are fewer held-out examples than clients, or as in `partition`.
-    """
-    return np.flatnonzero(held_out_owners(labels, held_out, config) == config.index)
 
 
 def held_out_owners(
     labels: Array, held_out: Array, config: PartitionConfig, users: tuple[Array | None, Array | None] = (None, None)
 ) -> Array:
-    """Return the part of every held-out example, as in `held_out_part`.
+    """Return the part of every held-out example.
 
+    The held-out examples of each class are divided in the same proportions as its training examples, so that a client
+    is evaluated on the classes that it trains on. Without classes the sizes of the parts are proportional.
     ``users`` has the user of each training example, and that of each held-out one.
+
+    Raises:
+        DataError: There are fewer held-out examples than clients, or as in `owners`.
     """
     if config.scheme is PartitionScheme.BY_USER:
         train_users, held_out_users = users
@@ -117,7 +87,11 @@ def _deal_like(train_owner: Array, examples: int, count: int) -> Array:
 
 
 def owners(labels: Array, config: PartitionConfig, users: Array | None = None) -> Array:
-    """Return the part of every example, ``(n,)`` in int64. Raises `DataError` as in `partition`."""
+    """Return the part of every example, ``(n,)`` in int64.
+
+    Raises:
+        DataError: There are too few examples, or the scheme needs classes and there are none.
+    """
     count = config.count
     if len(labels) < count:
         raise DataError(

@@ -163,17 +163,6 @@ class Loaded:
         """Let the next call start with a new trainer and the stored state, as after a restart."""
         self._is_stale = True
 
-    def use_trainer(self, function: Callable[[Trainer], Result], columns: tuple[str, ...] | None = None) -> Result:
-        """Call a function with the trainer. If it raises, the next call gets a new trainer."""
-        trainer = self.working_trainer(columns)
-        try:
-            return function(trainer)
-        except Cancelled:
-            raise
-        except BaseException:
-            self._is_stale = True
-            raise
-
     @property
     def indices(self) -> range:
         """The index of its one client, as a range, so that this object can take the place of a host."""

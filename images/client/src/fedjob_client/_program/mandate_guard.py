@@ -52,7 +52,6 @@ class MandateGuard:
 
     def __init__(self, mandate: Mandate, state_dir: Path) -> None:
         self._mandate = mandate
-        self._state_dir = state_dir
         self._task_history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
         # A member unmasks only one secure sum in each round, since the difference of two could show a site. Two
         # members with one job id would each keep their own record of that, so this lock admits only one.

@@ -74,14 +74,6 @@ def read_picture(
         return _upright_rgb(picture, window)
 
 
-def check_picture(source: Path, max_pixels: int) -> int | None:
-    """Raise what `read_picture` would. Of an image with 16 bits, return the lightest result."""
-    with _opened(source, max_pixels) as picture:
-        converted = _upright_rgb(picture, window=None)
-        has_16_bits = picture.mode.startswith("I")
-        return int(np.asarray(converted).max()) if has_16_bits else None
-
-
 def _measure_conversion(source: Path, max_pixels: int, window: Sequence[float] | None) -> Conversion:
     """Return what `read_picture` loses of a file, and raise what it would, at a lower cost."""
     with _opened(source, max_pixels) as picture:

@@ -58,8 +58,6 @@ class PinnedBase:
     revision: str | None
     """The commit; ``None`` for a folder."""
     digest: str
-    size_bytes: int
-    """The total size of the pinned files."""
     num_weights: int
     files: tuple[Path, ...]
     config: Mapping[str, Any]
@@ -170,7 +168,6 @@ def _pinned(base: str, revision: str | None, folder: Path) -> PinnedBase:
             revision=revision,
             num_weights=sum(_count_weights(base, file) for file in _weight_files(base, files)),
             digest=_digest(files),
-            size_bytes=sum(file.stat().st_size for file in files),
             files=files,
             config=config,
         )

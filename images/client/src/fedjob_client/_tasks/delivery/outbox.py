@@ -130,12 +130,6 @@ class Outbox:
             self.open = None
         self.missing = dict.fromkeys(index for index in (*self.missing, *unsettled) if index not in settled)
 
-    def sum_refused(self, failure: TrainerFailed) -> None:
-        """Let the clients of the sealed sum fail."""
-        assert self.sealed is not None
-        self.singles |= dict.fromkeys(self.sealed.entries, failure)
-        self.sealed = None
-
     def single_answered(self, client: int) -> None:
         """Record that the aggregator has answered a single, and keep its update if there is room."""
         result = self.singles.pop(client)
