@@ -25,7 +25,7 @@ from fedjob_operator._build.names import (
     service_host,
     unique_name,
 )
-from fedjob_operator._build.peers import DNS_PORTS, NODE_DNS, egress_rules, hub_labels  # noqa: F401 - released
+from fedjob_operator._build.peers import egress_rules, hub_labels
 from fedjob_operator._core.state.clients import client_indices, hosted_clients, pod_index
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._privacy.certificates import Authority

@@ -45,17 +45,7 @@ from fedjob_operator._build.names import (
     selecting_labels,
     service_host,
 )
-from fedjob_operator._build.pod_parts import (  # noqa: F401 - the constants are released names of this module
-    GRACE_SECONDS,
-    SCRATCH_SIZE,
-    TERMINATION_LOG,
-    VISIBLE_GPUS,
-    annotations_of,
-    http_probe,
-    pod_spec,
-    program_container,
-    templated,
-)
+from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.queues import queue_metadata
 from fedjob_operator._build.results_pod import results_pod_spec

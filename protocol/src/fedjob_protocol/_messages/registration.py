@@ -91,7 +91,7 @@ class RegisteredAnswer(LazyModel):
     token: Annotated[str, Field(pattern=r"^[!-~]{1,1024}$")] | None = None
     """Credential for further requests; ``None`` if none is needed."""
     piece_bytes: _PieceBytes | None = Field(default=None, exclude_if=is_absent)
-    """Size of the pieces in which the server takes larger uploads; absent if it takes them only whole."""
+    """Size of the pieces in which the server takes larger uploads; absent for a client without an index."""
 
 
 class ListedClient(BaseModel):
@@ -150,8 +150,6 @@ class PollAnswer(Answer):
     status: ShortText | None = None
     """State of a server of training sessions: ``IDLE`` or ``CLIENTS_TRAINING``."""
     requests: Annotated[tuple[MemberRequest, ...], Field(max_length=MAX_REQUESTS)] = ()
-    piece_bytes: _PieceBytes | None = Field(default=None, exclude_if=is_absent)
-    """As at the registration, which outlasts a change of the server's version."""
 
 
 class MemberAnswer(Message):

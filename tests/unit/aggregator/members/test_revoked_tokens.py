@@ -96,7 +96,7 @@ async def test_a_member_that_was_stored_without_its_token_shows_it_again(tmp_pat
         stored = [{"identity": identity, "boot_id": "boot-1", "index": index, "url": None}]
         (tmp_path / "first" / REGISTERED_FILE).write_text(json.dumps(stored), encoding="utf-8")
     async with serving(tmp_path, named(tmp_path)) as api:
-        assert (await status_of(api, "GET", "/v1/models/latest"), await status_of(api)) == (503, 404)
+        assert (await status_of(api, "GET", "/v1/models/latest"), await status_of(api)) == (401, 404)
         assert await join(api) == 201
     async with serving(tmp_path, named(tmp_path)) as api:
         assert await status_of(api) == 200

@@ -169,7 +169,7 @@ async def test_at_a_hub_a_member_shows_its_pass_and_repeats_what_is_lost(outside
         async with background(Membership(service, Response("{}")).run(), "member"), asyncio.timeout(60):
             await delivered.wait()
     assert {shown for _, shown in seen} == {"the-pass"}
-    assert sizes[:3] == [None, 100_000, None], "the poll was answered by an older server, which takes no pieces"
+    assert sizes[:3] == [None, 100_000, 100_000]
 
 
 @pytest.mark.parametrize(("shown", "level"), [("the-pass", "INFO"), ("", "ERROR")])

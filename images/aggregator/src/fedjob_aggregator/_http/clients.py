@@ -104,7 +104,6 @@ def member_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
             connected=registrations.about_connected(),
             status=None if desk is None else str(desk.state),
             requests=requests,
-            piece_bytes=PIECE_BYTES,
         )
         return answer(poll_answer)
 

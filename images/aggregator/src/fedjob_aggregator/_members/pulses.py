@@ -1,7 +1,7 @@
 """The pulses of pods and members, and which of them have stopped.
 
-A *run* is one start of a client's program. A run is unknown until its first pulse here, so a client of an earlier
-release, or one that still sends to an earlier aggregator, is never silent.
+A *run* is one start of a client's program. A run is unknown until its first pulse here, so a client that still sends
+to an earlier aggregator is never silent.
 
 Silence counts only while pulses could have arrived. It is measured by a clock that stands still unless requests keep
 arriving by the same way. So an outage, or the sleep of the machine, adds only a few seconds to it.

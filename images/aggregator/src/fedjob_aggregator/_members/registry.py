@@ -162,19 +162,9 @@ class Registrations:
             raise Refusal(ErrorCode.FORBIDDEN, "the credential belongs to another client")
 
     def admitted_index(self, boot_id: str) -> int | None:
-        """Return the index of a member whose token is still valid.
-
-        Raises:
-            Refusal: ``unavailable``: an earlier release has stored it without its token, and it has yet to show that.
-        """
+        """Return the index of a member whose token is still valid."""
         entry = self._entry(boot_id)
-        if entry is None:
-            return None
-        if self._check_token(entry):
-            return entry.index
-        if entry.token_digest is None and not entry.is_lost(self._clock()):  # its upload can wait for that
-            raise Refusal(ErrorCode.UNAVAILABLE, "this client has to register again; then repeat the request")
-        return None
+        return entry.index if entry is not None and self._check_token(entry) else None
 
     def _check_token(self, entry: Registration) -> bool:
         """Return whether a member's token is still valid. If it was removed or replaced, the member is lost."""
@@ -185,7 +175,7 @@ class Registrations:
             return True
         if entry.name is not None:
             self._remove(entry)
-        elif entry.token_digest is not None:  # it keeps its index, in case it returns with the new token
+        else:  # it keeps its index, in case it returns with the new token
             backdated = min(entry.heard, self._clock() - LOST_SECONDS)  # so that it counts as lost
             self._put(replace(entry, heard=backdated, is_expected=False))
         return False

@@ -3,8 +3,8 @@
 The pod begins with `Hello`. The member then sends its `StateFile`s and `Load`, and later for each step any `Model` and
 a `Step`. The pod answers `Load` and `Step` with the files that have changed, and an `Outcome`.
 
-One image meets agents of several releases. So the link has a version of its own, which changes only if an older
-program would misread a message. A pod refuses unknown fields, and a member ignores them.
+An image may be of another release than its agent, so `Hello` has the number of its protocol. A pod refuses unknown
+fields, and a member ignores them.
 """
 
 from functools import cache

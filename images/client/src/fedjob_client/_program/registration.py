@@ -211,7 +211,6 @@ class Membership:
             if self._problem is not None:
                 _log.info("%s answers again", self._transfer.server_url)
             self._problem = None
-            self._transfer.piece_bytes = answer.piece_bytes
             if answer.client != self._pulse_index:  # a server renumbers its members between training sessions
                 self._direct_pulse(answer.client)
             received = tuple(request.id for request in taken)

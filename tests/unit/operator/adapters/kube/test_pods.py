@@ -8,7 +8,7 @@ from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pods import KubePods
 from fedjob_operator._api.settings import JobSettings, NetworkSettings
 from fedjob_operator._api.status_models import CommittedModel, Serving
-from fedjob_operator._build.pods import GRACE_SECONDS
+from fedjob_operator._build.pod_parts import GRACE_SECONDS
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_operator._ports import CallError

@@ -52,7 +52,7 @@ class Connection:
         self.site_pass: str | None = None
         """The credential by which the server of a federation knows a member's site."""
         self.piece_bytes: int | None = None
-        """Size of the pieces of a member's uploads, if its server takes pieces."""
+        """Size of the pieces of a member's uploads, once it has registered."""
         self.proxies: Mapping[str, Proxy] = {}
         """Proxies of a member, by the URL of its server."""
         self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
@@ -101,7 +101,7 @@ class Connection:
             return await read_bounded(response, most)
 
     async def _put(self, url: str, headers: Mapping[str, str], body: Body, *, seconds: float, about: Outgoing) -> None:
-        """Upload a body to the URL in a task, in pieces if it is large and the server takes them."""
+        """Upload a body to the URL in a task, in pieces if it is a member's and large."""
         url = self._url(url)
         if self.piece_bytes is not None and body.size > self.piece_bytes:
             sender = PieceSender(body, self.piece_bytes, self._piece_requests(url, headers, body, about))
