@@ -8,8 +8,7 @@ import pytest
 from fedjob_aggregator._replication.follower import open_replica
 from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._numerics.tensors import sha256_of
-from fedjob_protocol._storage.job_folder import FORMAT, FolderError, with_checksum
+from fedjob_protocol._storage.job_folder import FORMAT, FolderError
 from tests.integration.steering import invoke
 from tests.released.releases import contents
 from tests.support.runs import fedjob
@@ -26,15 +25,6 @@ def newer(file):
     file.write_text(json.dumps(fields_of(file) | {"format": NEWER, "unheardOf": 1}))
 
 
-def sorted_before_the_release(file):
-    fields = fields_of(file)
-    file.write_text(json.dumps({"checksum": sha256_of(json.dumps(fields, sort_keys=True).encode())} | fields))
-
-
-def renamed_before_the_release(file):
-    file.write_bytes(with_checksum(json.dumps(fields_of(file)).replace("resample", "redraw").encode()))
-
-
 def torn(file):
     file.write_bytes(file.read_bytes()[: file.stat().st_size // 3])
 
@@ -48,49 +38,43 @@ def foreign(folder):
     shutil.copytree(folder.parents[1] / "finished/aggregator", folder)
 
 
-def assert_names_both(message, number):
-    assert f"has format {number}" in message
+def assert_names_both(message):
+    assert f"has format {NEWER}" in message
     assert f"reads format {FORMAT}" in message
     assert "damaged" not in message
 
 
-FORMATS = [(newer, NEWER), (sorted_before_the_release, 0), (renamed_before_the_release, 0)]
-
-
 @pytest.mark.matrix
-@pytest.mark.parametrize(
-    ("file", "change", "number"), [("job.json", newer, NEWER), *(("aggregator/manifest.json", *row) for row in FORMATS)]
-)
-def test_every_command_names_both_formats(stored, file, change, number):
-    change(stored / "interrupted" / file)
+@pytest.mark.parametrize("file", ["job.json", "aggregator/manifest.json"])
+def test_every_command_names_both_formats(stored, file):
+    newer(stored / "interrupted" / file)
     before = contents(stored)
     for command in ("rounds", "verify", "describe", "model pull", "model show", "predict"):
         done = invoke(*command.split(), "interrupted", cwd=stored)
         assert done.exit_code == 2
-        assert_names_both(done.stderr, number)
-    assert_names_both(fedjob(*RESUME, cwd=stored).stderr, number)
+        assert_names_both(done.stderr)
+    assert_names_both(fedjob(*RESUME, cwd=stored).stderr)
     assert contents(stored) == before
 
 
 def test_a_server_refuses_a_folder_with_one_newer_session(stored):
     newer(stored / "server/session-1/aggregator/manifest.json")
     before = contents(stored)
-    assert_names_both(fedjob("server", "server.yaml", "--dir=server", "--port=0", cwd=stored).stderr, NEWER)
+    assert_names_both(fedjob("server", "server.yaml", "--dir=server", "--port=0", cwd=stored).stderr)
     assert contents(stored) == before
 
 
 @pytest.mark.matrix
 @pytest.mark.parametrize("opened", [CheckpointStore, open_replica])
-@pytest.mark.parametrize(("change", "number"), FORMATS)
-def test_an_aggregator_leaves_a_volume_of_another_format_alone(stored, opened, change, number):
+def test_an_aggregator_leaves_a_volume_of_another_format_alone(stored, opened):
     volume = stored / "standbys/aggregator-2"
-    change(volume / "manifest.json")
+    newer(volume / "manifest.json")
     (volume / ".lock").unlink()
     before = contents(volume)
     with pytest.raises(FolderError) as refused:
         opened(volume, job_uid=None)
     assert refused.value.reason is Reason.UNSUPPORTED_FORMAT
-    assert_names_both(str(refused.value), number)
+    assert_names_both(str(refused.value))
     assert contents(volume) == before
 
 

@@ -10,7 +10,7 @@ import json
 import re
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Final
 
 from pydantic import Field, ValidationError
 
@@ -69,43 +69,21 @@ class FolderManifest(Message):
 
 
 def check_format(path: Path) -> None:
-    """Refuse a ``manifest.json`` or ``job.json`` of another format. A missing or damaged file passes.
+    """Refuse a ``manifest.json`` or ``job.json`` of a newer format. A missing or damaged file passes.
 
     Raises:
         FolderError: ``UnsupportedFormat``.
     """
     try:
-        file = path.read_bytes()
-        document = json.loads(file)
+        document = json.loads(path.read_bytes())
     except (OSError, RecursionError, ValueError):
         return
     if not isinstance(document, dict):
         return
     number = document.get("format", 1)
     if isinstance(number, int) and number > FORMAT:
-        problem = f"has format {number}"
-        remedy = "upgrade fedjob"
-    elif _is_unreleased(file, document):
-        problem = "has format 0, from before the first release"
-        remedy = "open it with the version that wrote it, or start a new job from its model with spec.model.initFrom"
-    else:
-        return
-    message = f"{path} {problem}, but fedjob {__version__} reads format {FORMAT}; nothing was changed; {remedy}"
-    raise FolderError(Reason.UNSUPPORTED_FORMAT, message)
-
-
-def _is_unreleased(file: bytes, document: dict[str, Any]) -> bool:
-    """Return whether a manifest is intact, but laid out as before the first release, which also claimed format 1."""
-    if (content := _checked(file)) is None:
-        # An early layout had the checksum of the other fields in sorted order.
-        rest = {name: value for name, value in document.items() if name != "checksum"}
-        early_checksum = sha256_of(json.dumps(rest, sort_keys=True).encode())
-        return bool(document.get("checksum") == early_checksum)
-    try:
-        FolderManifest.model_validate_json(content)
-    except ValidationError:
-        return True
-    return False
+        problem = f"{path} has format {number}, but fedjob {__version__} reads format {FORMAT}"
+        raise FolderError(Reason.UNSUPPORTED_FORMAT, f"{problem}; nothing was changed; upgrade fedjob")
 
 
 def with_checksum(content: bytes) -> bytes:
