@@ -103,7 +103,7 @@ class AgentPoll(Answer):
     """The site's decisions, by job. The hub keeps the earlier decisions on other jobs."""
     is_stopping: bool = False
     projects: dict[Label, ProjectDecision] = Field(default={}, max_length=MAX_PROJECTS)
-    """The site's decisions, by project; ``None`` from an agent that is too old for projects."""
+    """The site's decisions, by project."""
 
 
 class JobNotice(Answer):
