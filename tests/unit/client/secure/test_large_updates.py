@@ -51,6 +51,10 @@ def arrays_of_size(size, seed=0, *, has_exact=False):
     return {"a": values[: size // 3], "b": values[size // 3 :], **exact}
 
 
+def parts_of(given):
+    return b"".join(given.array_blocks()), given.wide
+
+
 def input_of(*clients, rule=RULE, earlier=None, is_host=False):
     total = UpdateSum(CONTEXT, rule, earlier, is_host=is_host)
     for client, arrays in enumerate(clients, len(earlier.examples) if earlier else 0):
@@ -154,13 +158,13 @@ def test_an_earlier_input_is_continued(tmp_path, is_host, is_stored):
     with pytest.raises(TooLargeError):
         input_of(clients[1] | {"a": clients[1]["a"] * 1e30}, earlier=earlier)
     integers, wide = whole_integers(clients, None)
-    assert bool(input_of(clients[1], earlier=earlier).parts == (integers.tobytes(), wide))
+    assert bool(parts_of(input_of(clients[1], earlier=earlier)) == (integers.tobytes(), wide))
     if is_host and not is_stored:
         with pytest.raises(InputLostError, match="no longer in memory"):
             a_party(tmp_path).folder.keep_update(earlier)
     else:
         integers, wide = whole_integers(clients[:1], None)
-        assert bool(earlier.parts == (integers.tobytes(), wide))
+        assert bool(parts_of(earlier) == (integers.tobytes(), wide))
 
 
 @contextmanager

@@ -46,9 +46,9 @@ def test_a_sum_does_not_change_during_its_upload():
     assert sealed(outbox) == ([0, 1], 11)
     outbox.sum_answered({0, 1})
     assert sealed(outbox) == ([2, 3], 1100)
-    assert not outbox.is_empty
+    assert any((outbox.missing, outbox.singles, outbox.open, outbox.sealed))
     outbox.sum_answered({0, 1, 2, 3})
-    assert outbox.is_empty
+    assert not any((outbox.missing, outbox.singles, outbox.open, outbox.sealed))
 
 
 def test_another_attempt_gets_all_sums_as_one_and_trains_only_those_that_failed():

@@ -62,11 +62,6 @@ class Input:
         """The bytes after the integers of 64 bits."""
         return self.data.wide if isinstance(self.data, LargeData) else self.data[self.array_bytes :]
 
-    @property
-    def parts(self) -> tuple[bytes, bytes]:
-        """A copy of the integers of 64 bits, and those of 256 bits, of the input to a round."""
-        return b"".join(self.array_blocks()), self.wide
-
     def array_blocks(self) -> Iterator[memoryview]:
         """Yield the integers of 64 bits. This and the methods below raise `InputLostError`, perhaps at their end."""
         if isinstance(self.data, LargeData):

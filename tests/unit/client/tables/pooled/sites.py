@@ -8,7 +8,7 @@ from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._policy.admission import permitted
-from fedjob_client._tables.pooled.judge import MAX_EXCHANGES, judge
+from fedjob_client._tables.pooled.judge import judge
 from fedjob_client._tables.pooled.ledger import Ledger
 from fedjob_client._tables.pooled.submission import Terms
 from fedjob_client._tables.pooled.withdrawal import hiding_set
@@ -98,7 +98,7 @@ class Sites:
             answers = [_resumed(dialogue, self.totals[-1]) for dialogue in dialogues]
         verdict = answers[0]
         assert all(answer == verdict for answer in answers)
-        assert len(self.totals) <= MAX_EXCHANGES
+        assert len(self.totals) <= 10
         if verdict.refusal:
             assert verdict.ledger == self.ledger
             assert len(verdict.refusal) < MAX_MESSAGE

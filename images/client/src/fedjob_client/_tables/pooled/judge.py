@@ -21,7 +21,6 @@ MAX_COLUMNS: Final = 2000
 """The most columns of ledger and analysis together, with the fitted ones of any one model."""
 _MAX_FITTED: Final = 5000
 """The most fitted columns of all models. With the others, their counts have to fit into one exchange."""
-MAX_EXCHANGES: Final = 10
 
 _COHORT: Final = Figure("the cohort, or its last refresh,", (EVERYONE,), "refresh it when the sites have more patients")
 

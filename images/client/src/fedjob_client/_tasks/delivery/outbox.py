@@ -41,11 +41,6 @@ class Outbox:
         """True if the next training has to wait for uploads."""
         return len(self.singles) > 1 and _bytes(self.singles.values()) > SINGLES_BYTES
 
-    @property
-    def is_empty(self) -> bool:
-        """True if every client has reported."""
-        return not (self.missing or self.singles or self.open or self.sealed)
-
     def direct(self, clients: Collection[int], rule: SumRule | None) -> None:
         """Begin a delivery for some clients, in this order. Keep the updates that still serve, and forget failures.
 
