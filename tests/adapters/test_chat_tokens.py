@@ -41,7 +41,7 @@ TEMPLATES = {
         "yook<end>;",
     ),
     "token across the border": (USUAL, [CHAT[1], CHAT[2] | {"content": "zu"}], "zu<end>;"),
-    "greeting": (USUAL, CHAT[2:], "yo<end>ok<end>;"),
+    "greeting": (USUAL, CHAT[2:], "yo<end>;ok<end>;"),
     "tools": (
         WITH_TOOLS,
         [CHAT[1] | {"tools": LAB}, CALL, RESULT, CALL, RESULT, CHAT[4]],

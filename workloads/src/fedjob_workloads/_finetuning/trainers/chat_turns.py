@@ -156,24 +156,13 @@ def earlier_answers(
             raise DataError(_NOT_LOCATED)
         if not _has_calls(prompt[start : ending.start()], history[turn]):
             raise DataError(_NOT_LOCATED)
-        yield start, ending.start() + _learned_length(ending[0], stops, opens_chat=turn == 0)
+        has_stop = any(stop in ending[0] for stop in stops)
+        yield start, ending.end() if has_stop else ending.start()
 
 
 def _has_calls(answer: str, message: Message) -> bool:
     """Return whether the text of an answer names every tool that its message calls."""
     return all(call["function"]["name"] in answer for call in message.get("tool_calls", ()))
-
-
-def _learned_length(ending: str, stops: Sequence[str], *, opens_chat: bool) -> int:
-    """Return how many characters of an ending are learned.
-
-    Those after the stop, such as a line break, teach nothing. They count, except in a chat's first message, because
-    the model must stay the same as in earlier releases.
-    """
-    stop_ends = [ending.index(stop) + len(stop) for stop in stops if stop in ending]
-    if not stop_ends:
-        return 0
-    return min(stop_ends) if opens_chat else len(ending)
 
 
 def _with_markers(history: Chat, turns: Sequence[int]) -> Chat:
