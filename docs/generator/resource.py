@@ -7,17 +7,10 @@ from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 from fedjob_operator._api.federation_resource import URL_PATTERN
-from fedjob_operator._api.types import (
-    CONTROLLER_PATTERN,
-    DNS_1035,
-    DNS_1123_SUBDOMAIN,
-    QUANTITY_PATTERN,
-    STRATEGY_PATTERN,
-    TRAINER_PATTERN,
-)
+from fedjob_operator._api.types import CONTROLLER_PATTERN, DNS_1035, QUANTITY_PATTERN, STRATEGY_PATTERN, TRAINER_PATTERN
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN
+from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, MAX_SAFE_INTEGER, WORD_PATTERN
 from generator.markdown import anchor, code, codes, page, table
 from generator.structural import DEPENDENT_DEFAULTS
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import aiohttp
 
-from fedjob_protocol._runtime.process import compiled_code_folder
+from fedjob_protocol._runtime.user import compiled_code_folder
 from tests.support.expansion import expand
 
 Document = dict[str, Any]

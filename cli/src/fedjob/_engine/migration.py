@@ -11,6 +11,7 @@ from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import algorithm_name, built_in_parameter, is_secure
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.state.clients import has_external
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol._storage.job_folder import FORMAT, MANIFEST_FILE, FolderManifest, parse_manifest
@@ -20,7 +21,7 @@ from fedjob_protocol._tables.fit import NEWTON
 def check_movable(folder: RunFolder, job: FederatedJob) -> None:
     """Raise `ResultError` if other sites have sealed a sum that this release cannot repeat."""
     stored = job.status.secure_sum
-    if stored and (stored.seal or stored.others) and _has_sites(job) and _changed_round(folder, job) == stored.round:
+    if stored and (stored.seal or stored.others) and has_external(job) and _changed_round(folder, job) == stored.round:
         problem = "an earlier release has sealed a masked sum with other sites, for which this one has other inputs"
         remedy = "finish the run with that release at all sites, or start it anew, which gives the same results"
         raise ResultError(f"{folder.path} cannot be resumed, and was not changed: {problem}; {remedy}")
@@ -29,17 +30,13 @@ def check_movable(folder: RunFolder, job: FederatedJob) -> None:
 def migrate(folder: RunFolder) -> None:
     """Make the run's own parties compute the inputs of such a round anew."""
     job = folder.load()
-    if _has_sites(job) or _changed_round(folder, job) is None:
+    if has_external(job) or _changed_round(folder, job) is None:
         return
     for name in ("seals", "update"):
         for file in folder.path.glob(f"clients/*/party-*/{name}"):
             file.unlink()
     status = job.status.model_copy(update={"secure_sum": None})
     JobFile(folder.job_file).create(job.model_copy(update={"status": status}))
-
-
-def _has_sites(job: FederatedJob) -> bool:
-    return any(group.external for group in job.spec.client_groups)
 
 
 def _changed_round(folder: RunFolder, job: FederatedJob) -> int | None:

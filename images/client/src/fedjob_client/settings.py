@@ -35,7 +35,8 @@ from fedjob_protocol._runtime.cgroups import usable_cores
 from fedjob_protocol._runtime.environment import HUB_KERNELS_VARIABLE
 from fedjob_protocol._runtime.long_variables import long_variable
 from fedjob_protocol._runtime.options import NO_OPTION, CommaSeparated, ServerSettings, between
-from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE, compiled_code_folder
+from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE
+from fedjob_protocol._runtime.user import compiled_code_folder
 from fedjob_protocol._user_code.settings import ConfigWithCode, has_code
 from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
 

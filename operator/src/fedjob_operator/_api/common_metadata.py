@@ -6,8 +6,8 @@ from typing import Annotated, Final
 
 from pydantic import Field, Strict
 
-from fedjob_operator._api.types import DNS_1123_SUBDOMAIN, Text
-from fedjob_protocol.wire import Message
+from fedjob_operator._api.types import Text
+from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, Message
 
 _NAME: Final = r"[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?"
 """The value of a label, and the part of a key after its prefix."""

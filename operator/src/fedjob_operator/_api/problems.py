@@ -15,15 +15,8 @@ from pydantic_core import ErrorDetails
 from typing_extensions import override
 
 from fedjob_operator._api.habits import habit_hint
-from fedjob_operator._api.types import (
-    CONTROLLER_PATTERN,
-    DNS_1035,
-    DNS_1123_SUBDOMAIN,
-    QUANTITY_PATTERN,
-    STRATEGY_PATTERN,
-    TRAINER_PATTERN,
-)
-from fedjob_protocol.wire import WORD_PATTERN
+from fedjob_operator._api.types import CONTROLLER_PATTERN, DNS_1035, QUANTITY_PATTERN, STRATEGY_PATTERN, TRAINER_PATTERN
+from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, WORD_PATTERN
 
 UNKNOWN: Final = "unknown field"
 _LONGEST_SHOWN: Final = 60

@@ -25,8 +25,7 @@ from pydantic import (
 
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.references import SCRIPT_PATTERN
-from fedjob_protocol.wire import DNS_1123_SUBDOMAIN as DNS_1123_SUBDOMAIN  # noqa: PLC0414 - released here
-from fedjob_protocol.wire import MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
+from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, MAX_SAFE_INTEGER, WORD_PATTERN, Sha256Digest, Whole, integral
 
 PERCENT_PATTERN: Final = r"^([1-9][0-9]?|100)%$"
 """1% to 100%, in whole percents."""

@@ -16,8 +16,7 @@ from fedjob_operator._build.names import (
     client_claim_name,
     owned,
 )
-from fedjob_operator._core.state.client_state import STATE_VOLUME as STATE_VOLUME  # noqa: PLC0414 - a released name
-from fedjob_operator._core.state.client_state import has_state_claims
+from fedjob_operator._core.state.client_state import STATE_VOLUME, has_state_claims
 from fedjob_operator._core.state.clients import client_group
 
 STATE_CLAIM: Final[Document] = {

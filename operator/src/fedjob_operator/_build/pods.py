@@ -22,7 +22,7 @@ from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
 from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
-from fedjob_operator._build.claims import STATE_VOLUME, client_claims
+from fedjob_operator._build.claims import client_claims
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, with_code
 from fedjob_operator._build.code_steps import as_preparation, complete_steps
 from fedjob_operator._build.config import client_config, ledger_variables, server_config
@@ -52,7 +52,7 @@ from fedjob_operator._build.results_pod import results_pod_spec
 from fedjob_operator._build.state_volume import with_state_volume
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
-from fedjob_operator._core.state.client_state import STATE_FOLDER
+from fedjob_operator._core.state.client_state import STATE_FOLDER, STATE_VOLUME
 from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
 from fedjob_operator._core.state.gpus import gpu_limits, gpus_of
 from fedjob_operator._core.state.observed import PodRole

@@ -5,9 +5,9 @@ merged the templates, since they may move the folder.
 """
 
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._build.claims import STATE_VOLUME
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import CLIENT_CONTAINER
+from fedjob_operator._core.state.client_state import STATE_VOLUME
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 
 

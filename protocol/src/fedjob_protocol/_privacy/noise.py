@@ -17,8 +17,6 @@ import numpy.typing as npt
 from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
 
 MAX_SIGMA: Final = 2.0**56
-MAX_DEVIATIONS: Final = 64
-"""Noise is less than this multiple of max(sigma, 1). The tails that are cut off weigh less than 1e-200."""
 NORM_SLACK: Final = 2.0**-16
 """Share by which a vector that was clipped in float32 may exceed its norm."""
 _BLOCK: Final = 1 << 14
@@ -67,6 +65,7 @@ def discrete_gaussian(sigma: float, count: int, source: SecretRandom | None = No
 
     Candidates are made of random bits alone, and about half are accepted. Only the probability of acceptance is
     computed in float64, so that of each integer has a relative error below 1e-12. The time depends on the values.
+    They are less than 64 times max(sigma, 1), and the tails that are cut off weigh less than 1e-200.
     """
     if not 2.0**-64 <= sigma <= MAX_SIGMA:
         raise ValueError(f"sigma is {sigma}, but must be from 2^-64 to 2^56")

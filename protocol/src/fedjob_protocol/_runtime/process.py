@@ -23,7 +23,6 @@ from typing_extensions import override
 from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._runtime.system import STOP_SIGNALS
-from fedjob_protocol._runtime.user import compiled_code_folder as compiled_code_folder  # noqa: PLC0414 - a released name
 from fedjob_protocol.config import (
     LOG_FIELDS_VARIABLE,
     LOG_FORMAT_VARIABLE,

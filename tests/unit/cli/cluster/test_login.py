@@ -17,8 +17,9 @@ import fedjob
 from fedjob._cli.commands.root import cli
 from fedjob._cluster.client import Cluster
 from fedjob_operator import _service as service
-from fedjob_operator._adapters.kube.client import KubeClient, Login, LoginError, log_in
+from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
 from fedjob_operator._adapters.kube.documents import PODS
+from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.proxies import proxy_for
 from fedjob_operator._api.types import dump
 from fedjob_protocol._runtime.process import utc_now

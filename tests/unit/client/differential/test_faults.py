@@ -6,7 +6,8 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from fedjob_client._checks.trial import TrialOptions, _run_steps
+from fedjob_client._checks.trial import TrialOptions
+from fedjob_client._checks.trial_steps import run_steps
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.pickling import NotStorableError
 from fedjob_client._tasks.training import train_for
@@ -82,7 +83,7 @@ def test_a_log_of_secret_random_numbers_passes_and_each_round_has_new_ones(confi
 
 
 def test_the_trial_passes_such_a_log_too(config_with):
-    assert _run_steps(config_with(LOGS), TrainingConfig(), TrialOptions(clients_evaluate=True)).results["examples"] == 1
+    assert run_steps(config_with(LOGS), TrainingConfig(), TrialOptions(clients_evaluate=True)).results["examples"] == 1
 
 
 def test_the_loop_for_records_reads_all_settings(tmp_path):

@@ -5,7 +5,8 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client._checks.trial import TrialOptions, _run_steps
+from fedjob_client._checks.trial import TrialOptions
+from fedjob_client._checks.trial_steps import run_steps
 from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.pickling import NotStorableError
 from fedjob_protocol.training import TrainingConfig
@@ -31,7 +32,7 @@ def checked(function, folder, monkeypatch):
     (folder / f"global_{function}.py").write_text(TRAINER.format(function))
     monkeypatch.syspath_prepend(folder)
     with mock.patch.dict(os.environ):
-        return _run_steps(
+        return run_steps(
             a_config(trainer=f"global_{function}:Trainer"), TrainingConfig(), TrialOptions(clients_evaluate=True)
         ).results
 

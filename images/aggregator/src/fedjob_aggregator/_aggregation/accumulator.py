@@ -10,7 +10,8 @@ import threading
 from typing import Final
 
 from fedjob_protocol._numerics.accumulator import Kernels, NumpyKernels
-from fedjob_protocol._runtime.process import NUMBA_CACHE_VARIABLE, compiled_code_folder
+from fedjob_protocol._runtime.process import NUMBA_CACHE_VARIABLE
+from fedjob_protocol._runtime.user import compiled_code_folder
 
 SMALL_MODEL_BYTES: Final = 1 << 20
 """Below this size of an update the speed of NumPy is good enough."""

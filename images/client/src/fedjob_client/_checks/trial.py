@@ -109,8 +109,10 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
     began = time.monotonic()
     orders = Orders(check.libraries) if check else None
     with trial_folder(config, *filter(None, [options.evaluator])), _showing_users_files():
+        from fedjob_client._checks.trial_steps import run_steps  # noqa: PLC0415 - NumPy reads its threads at import
+
         moved = {name: in_copy(other) for name in ("evaluator", "host") if (other := getattr(options, name))}
-        trial = _run_steps(in_copy(config), training, options.model_copy(update=moved))
+        trial = run_steps(in_copy(config), training, options.model_copy(update=moved))
     results = trial.results
     has_trained = bool(trial.base)
     if check and orders and has_trained:
@@ -183,13 +185,6 @@ def _compare(orders: Orders, check: LeakCheck, trial: "Trial", seconds: float) -
         except UnfinishedError as error:
             return unknown(str(error)), None
     return verdict, SET_ORDER if differs else None
-
-
-def _run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> "Trial":
-    # Imported here, because it imports NumPy, which then reads its number of threads.
-    from fedjob_client._checks.trial_steps import run_steps  # noqa: PLC0415
-
-    return run_steps(config, training, options)
 
 
 if __name__ == "__main__":

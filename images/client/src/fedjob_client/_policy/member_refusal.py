@@ -43,9 +43,8 @@ class MemberRefusal(Answer):
 
 def refusal_basis(mandate: Mandate, data_version: str) -> str:
     """Return a digest of the analysis, keys, policy, files and pods. If it changes, a refused job is tried again."""
-    parts = (mandate.analysis.digest, mandate.columns, mandate.rule, mandate.policy, data_version)
-    pods = [mandate.pods] if mandate.pods else []  # without them, the digest is that of earlier releases
-    return digest_of("refusal", *parts, *pods)
+    parts = (mandate.analysis.digest, mandate.columns, mandate.rule, mandate.policy, mandate.pods, data_version)
+    return digest_of("refusal", *parts)
 
 
 def read_refusal(job_folder: Path) -> MemberRefusal | None:

@@ -24,6 +24,7 @@ from fedjob_protocol.wire import Message
 
 _ROUNDING: Final = 1 + 1e-11
 """A schedule rounds its learning rates to 12 digits, so one may exceed the approved rate by this factor."""
+_FIELDS_OF_SUMS: Final = ("sum_rule", "sum_url", "queries")
 _FIELDS_OF_ALL_TASKS: Final = frozenset(
     {"job_uid", "purpose", "round", "clients", "origin", "columns", "masked_attempt"}
 )
@@ -43,16 +44,7 @@ def task_problems(mandate: Mandate, task: StepTask) -> Iterator[str]:
         compared_fields = {"question", "states"}
         yield from _statistic_problems(mandate, task)
     elif task.round > 0:
-        compared_fields = {
-            "destination",
-            "config",
-            "seeds",
-            "must_read",
-            "best_round",
-            "sum_rule",
-            "sum_url",
-            "queries",
-        }
+        compared_fields = {"destination", "config", "seeds", "must_read", "best_round", *_FIELDS_OF_SUMS}
         yield from _round_problems(mandate, task)
     else:
         compared_fields = {"destination", "seed", "preparation"}

@@ -24,8 +24,7 @@ from typing_extensions import override
 
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.documents import JobKey, Kind, meta, name_of, text
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError
-from fedjob_operator._adapters.kube.errors import LoginError as LoginError  # noqa: PLC0414 - a released name of this module
+from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError, LoginError
 from fedjob_operator._adapters.kube.login.authenticator import Authenticator
 from fedjob_operator._adapters.kube.login.kubeconfig import HOST_VARIABLE, find_profile, service_account
 from fedjob_operator._adapters.kube.login.sessions import authenticated_session, valid_ticket

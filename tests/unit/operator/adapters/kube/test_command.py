@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator import __main__ as command
-from fedjob_operator._adapters.kube.client import LoginError
+from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._service import own_namespace
 
 

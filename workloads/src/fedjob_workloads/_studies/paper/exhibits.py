@@ -84,8 +84,6 @@ class ForestLine(Answer):
     """A few words in place of the figures, such as "not estimable"."""
     before: float | None = None
     """The value before weighting. It is drawn as an open circle, which a legend explains."""
-    is_summary: bool = False
-    """True for an overall estimate, which is drawn as a diamond."""
 
 
 class Forest(Answer):

@@ -12,7 +12,8 @@ from importlib import import_module
 from itertools import pairwise
 from typing import Any, Final, TypeVar
 
-from fedjob_protocol._runtime.process import NUMBA_CACHE_VARIABLE, compiled_code_folder
+from fedjob_protocol._runtime.process import NUMBA_CACHE_VARIABLE
+from fedjob_protocol._runtime.user import compiled_code_folder
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
