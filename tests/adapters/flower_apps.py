@@ -28,7 +28,9 @@ from flwr.app import *
 from flwr.clientapp import ClientApp
 from flwr.serverapp import ServerApp
 from flwr.serverapp.strategy import *
+from fedjob_protocol._user_code.workspace import with_users_paths
 
+HERE = os.path.dirname(with_users_paths(os.path.abspath(__file__)))  # a client works in a copy of this folder
 client, server, seen = ClientApp(), ServerApp(), []
 
 def plain(value):
@@ -51,7 +53,8 @@ def reply(message, arrays=None, **metrics):
     return Message(RecordDict(content | ({"arrays": model(**arrays)} if arrays else {})), reply_to=message)
 
 def once(name):
-    return os.path.exists(name) and not os.remove(name)
+    file = os.path.join(HERE, name)
+    return os.path.exists(file) and not os.remove(file)
 """
 COUNTING = """
 def count(context):
@@ -64,7 +67,7 @@ def train(message, context):
     w = message.content["arrays"]["w"].numpy() + (index + count(context)) * config.get("step", 1)
     if index == 0 and once(f"crash-{config['server-round']}"):
         os._exit(137)
-    return reply(message, {"w": w}, num_examples=index + 1, loss=float(w[0]))
+    return reply(message, {"w": w}, num_examples=index + 1, first=float(w[0]))
 
 @client.evaluate()
 def evaluate(message, context):

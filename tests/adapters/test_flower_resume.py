@@ -86,7 +86,7 @@ def test_what_evaluate_fn_collected_in_a_finished_stage_is_there_after_a_resume(
 
 
 def test_a_server_that_is_killed_during_a_training_is_resumed(tmp_path):
-    kill = 'os.kill(int(open("server").read()), signal.SIGKILL); time.sleep(300)'
+    kill = 'os.kill(int(open(f"{HERE}/server").read()), signal.SIGKILL); time.sleep(300)'
     main = main_of(
         'with open("server", "w") as file: file.write(str(os.getpid()))', "note(FedAvg().start(grid, model(), 4))"
     )

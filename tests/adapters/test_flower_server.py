@@ -198,7 +198,7 @@ def main(grid, context):
             for number in range(1, num_rounds + 1):
                 replies = grid.send_and_receive(self.configure_train(number, arrays, ConfigRecord(), grid))
                 arrays, metrics = self.aggregate_train(number, replies)
-                if metrics["loss"] > goal:
+                if metrics["first"] > goal:
                     break
             return Result(arrays=arrays)
 
