@@ -132,6 +132,10 @@ def test_columns_of_very_different_scale_fail_the_job_until_it_reads_a_table(tmp
     assert (done.returncode, status["reason"], status["rounds"]["committed"]) == (1, "Unscaled", 0)
     assert "set data.name to table" in status["message"]
     assert "column 'spend'" in status["message"]
+    assert "parameters.scale" not in status["message"], "one divisor would make the other columns too small"
+    checked = fedjob("check", file, cwd=tmp_path)
+    assert (checked.returncode, "Traceback" in checked.stderr) == (1, False)
+    assert "set data.name to table" in checked.stderr
     as_table = ["--set", "spec.data.name=table", "--set", "spec.data.parameters.label=left"]
     done = fedjob("run", file, "--dir", tmp_path / "table", *as_table, cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

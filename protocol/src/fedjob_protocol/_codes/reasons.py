@@ -622,7 +622,7 @@ class Reason(StrEnum):
     UNSCALED = (
         "Unscaled",
         "A built-in model would train on values that are too large for its learning rate.",
-        "Use the dataset `table`, which standardises columns, or set `data.parameters.scale`. Start a new job.",
+        "Start a new job with the dataset `table` or `data.parameters.scale`. This one needs a lower `learningRate`.",
         Trait.PERMANENT | Trait.ENDS_JOB | Trait.REPORTED,
     )
     CHANNEL_LOST = (

@@ -68,11 +68,9 @@ def check_scales(config: ClientConfig, trainer: Trainer, training: TrainingConfi
     step = training.learning_rate * scale * (scale / LARGE_SCALE if training.optimizer.name == "SGD" else 1)
     if scale > LARGE_SCALE and step > 1:
         column = split.names[int(squares.argmax())] if split.names else int(squares.argmax())
-        raise UnscaledError(
-            f"a feature is too large for the learning rate {training.learning_rate:g}; for a table, set data.name to "
-            "table, which standardises its columns; otherwise set data.parameters.scale, such as 255 for pixels",
-            f"column {column!r} has values of about {scale:.2g}",
-        )
+        remedy = "data.name to table, which standardises its columns" if split.names else "data.parameters.scale"
+        problem = f"a feature is too large for the learning rate {training.learning_rate:g}; set {remedy}"
+        raise UnscaledError(problem, f"column {column!r} has values of about {scale:.2g}")
 
 
 def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:
