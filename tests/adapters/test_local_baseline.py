@@ -72,8 +72,9 @@ def pretrained(folder, name, kind, data, **parameters):
 
 
 def texts(folder, **parameters):
+    per_patient = 2 if "group" in parameters else 1
     rows = [
-        {"text": f"{text} {'ab' * (at % 7)}{at}", "label": label % 2, "patient": at // 2}
+        {"text": f"{text} {'ab' * (at % 7)}{at}", "label": label % 2, "patient": at // per_patient}
         for at, (text, label) in enumerate(zip(*tiny_bases.texts(300), strict=True))
     ]
     return {"name": "texts", "path": str(jsonl(folder / "a.jsonl", rows)), "parameters": {"heldOut": 0.6, **parameters}}

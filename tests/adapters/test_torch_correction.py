@@ -144,4 +144,4 @@ def test_other_steps_are_refused(loop, message):
 @pytest.mark.parametrize("trainer", ["fedjob_client.flower:App", "fedjob_client.sklearn:SklearnTrainer"])
 def test_adapters_without_the_hook_are_refused_at_the_start(trainer):
     with pytest.raises(TrainerError, match="hide theirs; use a built-in model or TorchTrainer"):
-        check_support(SimpleNamespace(config=a_config(trainer=trainer, algorithm={"name": "FedNova"})))
+        check_support(SimpleNamespace(config=a_config(trainer=trainer, algorithm={"name": "FedNova"}), trainer=None))

@@ -11,8 +11,9 @@ from pathlib import Path
 
 from torch import nn
 from fedjob_client.torch import TorchTrainer
+from fedjob_protocol._user_code.workspace import with_users_paths
 
-FUSE = Path(__file__).with_name("fuse")
+FUSE = Path(with_users_paths(__file__)).with_name("fuse")
 
 class Module(nn.Module):
     def __init__(self):

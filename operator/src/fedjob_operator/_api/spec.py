@@ -12,6 +12,7 @@ from typing_extensions import override
 from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.types import (
     MAX_GROUPS,
+    MAX_WEIGHT_RATIO,
     Bool,
     Checkpoint,
     ClientPods,
@@ -133,7 +134,7 @@ class Strategy(Message):
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
     ignore it. Default Examples; Uniform with differential privacy for clients."""
-    max_weight_ratio: Number | None = Field(default=None, ge=1, le=1_000_000)
+    max_weight_ratio: Number | None = Field(default=None, ge=1, le=MAX_WEIGHT_RATIO)
     """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
     participants announce before a round. Not with scripts, `clientPods: PerRound` or Scaffold. Default: no limit."""
     max_examples: Amount | None = None

@@ -161,6 +161,7 @@ class ConditionStatus(StrEnum):
 
 MAX_CLIENTS = 10_000
 MAX_ROUNDS = 1_000_000
+MAX_WEIGHT_RATIO = 1_000_000
 MAX_SECONDS = 31_536_000
 """Longest duration anywhere in the resource: 365 days, in seconds."""
 MAX_GROUPS = 64

@@ -17,7 +17,7 @@ from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
-from fedjob_client._tasks.training_checks import check_scales, check_training, try_group
+from fedjob_client._tasks.training_checks import check_training, try_group
 from fedjob_client._training.copies import lent
 from fedjob_client._training.training import trained
 from fedjob_client._vectorize.choice import check_class
@@ -42,8 +42,6 @@ def check_possible(job: Loaded) -> None:
     training = job.config.training
     if training and training.vectorize:
         try_group(job, training)
-    elif training and job.table is None:
-        check_scales(job.config, job.trainer, training)
 
 
 def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None) -> dict[str, Any]:

@@ -30,6 +30,7 @@ from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
+from fedjob_client._tasks.training_checks import check_scales
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -225,6 +226,7 @@ def _init(results: dict[str, Any], job: Loaded) -> Params:
 
 
 def _train(results: dict[str, Any], base: Params, training: TrainingConfig, job: Loaded) -> Params:
+    check_scales(job.config, job.trainer, training)
     trainer = _with_noise(job) or job.trainer
     began = time.perf_counter()
     params = {name: array.copy() for name, array in base.items()}

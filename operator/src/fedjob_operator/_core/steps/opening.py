@@ -25,7 +25,7 @@ from fedjob_operator._api.resolve import (
 )
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound
-from fedjob_operator._api.types import IntentState
+from fedjob_operator._api.types import MAX_WEIGHT_RATIO, IntentState
 from fedjob_operator._core.scheduling.on_demand_pods import last_progress
 from fedjob_operator._core.scheduling.startup import await_model_url, initial_model
 from fedjob_operator._core.state.actions import OpenRound
@@ -91,7 +91,8 @@ def open_round(context: Context, current: CurrentRound, view: RoundView | None) 
 
 def _lacks_median(context: Context, current: CurrentRound) -> bool:
     """Return whether weights are to be limited by the participants' median, and most of them announce no number."""
-    if context.spec.strategy.max_weight_ratio is None or update_weighting(context.spec) is Weighting.UNIFORM:
+    is_unlimited = context.spec.strategy.max_weight_ratio in (None, MAX_WEIGHT_RATIO)
+    if is_unlimited or update_weighting(context.spec) is Weighting.UNIFORM:
         return False
     counts = [info.examples for index in current.selected if (info := announced(context, index)) and info.examples != 0]
     return 2 * counts.count(None) > len(counts)
