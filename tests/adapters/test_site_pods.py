@@ -84,7 +84,7 @@ def test_each_new_pod_gets_the_model_of_init_from_as_its_reference(heart):
     heart.restart("north", {"idleSeconds": 0})
     run = heart.approved(document)
     heart.complete(run)
-    distances = [record.metrics["clients/distance"] for record in run.folder.rounds()[1:]]
+    distances = [record.metrics["distance"] for record in run.folder.rounds()[1:]]
     assert distances == pytest.approx([3, 6, 9])
 
 

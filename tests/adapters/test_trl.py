@@ -76,17 +76,17 @@ class Kept(Whole):
         self.loops = {"last": loop}
 
 
-class KeptForInspection(Kept):
-    transient = ("loops",)
+class KeptAndDeclared(Kept, Declared):
+    pass
 
 
-def test_a_loop_that_the_trainer_keeps_is_refused_unless_it_is_transient():
+def test_a_loop_that_the_trainer_keeps_is_refused_unless_the_state_is_declared():
     client, base = started(Kept)
-    with pytest.raises(TrainerError, match=r"cannot be stored.*transient"):
+    with pytest.raises(TrainerError, match=r"cannot be stored.*inherit from Stateful"):
         update(client, base, 1)
-    client, base = started(KeptForInspection)
+    client, base = started(KeptAndDeclared)
     update(client, base, 1)
-    assert client.keeper.summary().since is None
+    assert "_original_forward" in vars(client.trainer.model), "the loop still has its mixed precision"
 
 
 def test_peft_config_is_refused_before_the_training(tmp_path):

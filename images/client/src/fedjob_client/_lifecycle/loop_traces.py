@@ -43,7 +43,7 @@ class LoopTraces:
         prepared = [
             layer for path, layer in self._layers.items() if _PREPARED in vars(layer).keys() - self._fresh[path].keys()
         ]
-        if not prepared or _is_loop_kept(prepared):
+        if prepared and _is_loop_kept(prepared):  # with an adapter of its own, a loop prepares only that wrapper
             return
         for path, layer in self._layers.items():
             fresh = self._fresh[path]

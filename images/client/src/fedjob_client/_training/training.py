@@ -359,7 +359,7 @@ def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     """Call the trainer. If it uses a privacy library, the seed in ``config`` is replaced by a secret one."""
 
     def replace_seed(secret_seed: int) -> None:
-        vars(config).update(seed=secret_seed)  # the config is frozen
+        object.__setattr__(config, "seed", secret_seed)  # it is frozen, and `vars` would count as reading all settings
 
     try:
         # `named` turns errors of the GPU's driver into ours.
