@@ -11,7 +11,7 @@ from transformers.trainer_callback import ExportableState
 
 from fedjob_client import script
 from fedjob_client.errors import ScriptFaultError, TrainerError
-from fedjob_client.script._frameworks.reference import _note_reference
+from fedjob_client.script._reference import _note_reference
 from tests.adapters.driven_scripts import OneClientJob, assert_restarts_change_nothing
 from tests.adapters.tiny_bases import texts, write_base
 

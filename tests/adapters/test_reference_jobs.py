@@ -24,7 +24,7 @@ COMPARING = """
 import copy, torch
 from types import SimpleNamespace
 from fedjob_client import script
-from fedjob_client.script._frameworks.reference import Reference
+from fedjob_client.script._reference import Reference
 
 model = torch.nn.Linear(1, 1, bias=False)
 other = copy.deepcopy(model).requires_grad_(False)

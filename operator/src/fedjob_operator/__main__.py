@@ -15,7 +15,7 @@ from fedjob_protocol._runtime.user import user_variables
 os.environ.update(user_variables(os.environ))
 
 try:
-    from fedjob_operator._adapters.kube.client import LoginError
+    from fedjob_operator._adapters.kube.errors import LoginError
     from fedjob_operator._service import KeyUnusableError, OperatorSettings, serve
 except ModuleNotFoundError as missing:
     sys.exit(

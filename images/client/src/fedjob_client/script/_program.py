@@ -17,8 +17,8 @@ from fedjob_client._scripts import shared_memory
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
-from fedjob_client.script._frameworks.reference import noting_references
 from fedjob_client.script._link import link
+from fedjob_client.script._reference import noting_references
 
 
 def main() -> NoReturn:

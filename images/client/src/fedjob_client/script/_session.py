@@ -26,11 +26,11 @@ from fedjob_client._scripts.step_pipe import PipedMeter
 from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
-from fedjob_client.script._frameworks.reference import Reference
 from fedjob_client.script._keep import KeptObjects
 from fedjob_client.script._link import link
 from fedjob_client.script._model import RATE_SETTINGS, ArrayModel, ScriptModel, Sharing
 from fedjob_client.script._pretrained import save_pretrained
+from fedjob_client.script._reference import Reference
 from fedjob_client.script._round import Figures, Round, checked_figures
 from fedjob_client.script._watch import faults
 from fedjob_client.trainer import Array, Params, TrainConfig

@@ -11,14 +11,15 @@ import torch
 from torch.nn.modules import module as modules
 from torch.optim import optimizer as optimizers
 
-from fedjob_client._lifecycle.attributes import HOOKS, has_tensor_hooks
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import TrainConfig
 
 _LOOP_METHODS: Final = ("train", "train_with", "fit", "load", "make_optimizer")
+_LAYER_HOOKS: Final = ("_forward_hooks", "_forward_pre_hooks", "_backward_hooks", "_backward_pre_hooks")
+_TENSOR_HOOKS: Final = ("_backward_hooks", "_post_accumulate_grad_hooks")
 _GLOBAL_HOOKS: Final = (
-    *((modules, f"_global{name}") for name in HOOKS),
+    *((modules, f"_global{name}") for name in _LAYER_HOOKS),
     *((optimizers, f"_global_optimizer_{when}_hooks") for when in ("pre", "post")),
 )
 
@@ -49,7 +50,7 @@ def check_trainer(trainer: Any, config: TrainConfig) -> None:
 def check_layer(layer: Any) -> None:
     """Raise `SettingsError` if a recording would miss something that a layer does."""
     attributes = vars(layer)
-    if any(map(attributes.get, HOOKS)):
+    if any(map(attributes.get, _LAYER_HOOKS)):
         raise refusal(f"a layer of the type {type(layer).__name__} has a hook", "move its work into forward")
     is_compiled = "_orig_mod" in attributes["_modules"] or attributes.get("_compiled_call_impl")
     if is_compiled or isinstance(layer, torch.jit.ScriptModule):
@@ -58,5 +59,5 @@ def check_layer(layer: Any) -> None:
 
 def check_parameters(parameters: Iterable[Any]) -> None:
     """Raise `SettingsError` if a parameter has a hook."""
-    if any(map(has_tensor_hooks, parameters)):
+    if any(getattr(item, name, None) for item in parameters for name in _TENSOR_HOOKS):
         raise refusal("a parameter has a hook on its gradient")

@@ -48,7 +48,7 @@ def federate(
 
     def start(model: Any, state: list[Any], evaluate: Any, loaders: Sequence[Any]) -> Iterator[Round]:
         from fedjob_client.script._frameworks.labels import labels_of  # noqa: PLC0415 - only for jobs
-        from fedjob_client.script._frameworks.reference import named_reference  # noqa: PLC0415
+        from fedjob_client.script._reference import named_reference  # noqa: PLC0415
 
         return rounds(
             model,

@@ -20,8 +20,8 @@ from fedjob_client.script._context import launch
 from fedjob_client.script._frameworks import refusals
 from fedjob_client.script._frameworks.loaders import count_examples, length_of, pin_epoch
 from fedjob_client.script._frameworks.pacer import Pacer, Position, StartRounds, TrainingData
-from fedjob_client.script._frameworks.reference import reference_of
 from fedjob_client.script._frameworks.schedule import Horizon
+from fedjob_client.script._reference import reference_of
 
 ENDLESS_SCHEDULES: Final = ("constant", "constant_with_warmup", "inverse_sqrt", "reduce_lr_on_plateau", "greedy")
 COUNTERS: Final = ("epoch", "global_step", "num_input_tokens_seen", "total_flos", "best_metric", "best_global_step")
