@@ -13,6 +13,7 @@ from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol._storage.job_folder import FORMAT, MANIFEST_FILE, FolderManifest, parse_manifest
 from fedjob_protocol._tables.fit import NEWTON
@@ -53,7 +54,7 @@ def _changed_round(folder: RunFolder, job: FederatedJob) -> int | None:
     if algorithm_name(spec) == STUDY:
         models = [spec.strategy.parameters, *built_in_parameter(spec.strategy, "models", ())]
         census = 1 if len(models) == 1 else 2  # a plan begins with a roll call
-        is_changed = number <= census or any(model.get("model") == "poisson" for model in models)
+        is_changed = number <= census or any(model_traits(model.get("model")).is_count for model in models)
     else:
-        is_changed = number == 0 or (algorithm_name(spec) == NEWTON and spec.model.name == "poisson")
+        is_changed = number == 0 or (algorithm_name(spec) == NEWTON and model_traits(spec.model.name).is_count)
     return number if is_changed else None

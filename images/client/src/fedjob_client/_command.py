@@ -72,8 +72,8 @@ synthetic data; GET /docs shows the API. Callers of /v1 have to send the token i
 FEDJOB_AGGREGATOR_TOKEN to the job's aggregator, and FEDJOB_REGISTRATION_TOKEN when it registers with a server.
 HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
-LOGGERS_OF_STATISTICS = ("fedjob_client.builtin", "fedjob_client._tables.trainer")
-"""The loggers that tell scales, missing values and rare values of a client's data."""
+LOGGER_OF_STATISTICS = "fedjob_client._tables.trainer"
+"""The logger that tells missing values and rare values of a client's data."""
 
 _GROUPED = Parameter(group=WITHOUT_COMMAND)
 
@@ -372,8 +372,7 @@ def _run(settings: Settings) -> NoReturn:
 def _silence_statistics(config: ClientConfig) -> None:
     """Keep exact figures out of a pod's log, which the job's owner reads, if noise is meant to hide the rows."""
     if differential(config.privacy, PrivacyUnit.RECORD):
-        for name in LOGGERS_OF_STATISTICS:
-            logging.getLogger(name).setLevel(logging.ERROR)
+        logging.getLogger(LOGGER_OF_STATISTICS).setLevel(logging.ERROR)
 
 
 def _for_status(error: ClientError, config: ClientConfig | None) -> ClientError:

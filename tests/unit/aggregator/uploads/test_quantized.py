@@ -79,7 +79,7 @@ async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, kin
         for client, update in enumerate(updates):
             assert total.add(client, update)
             party.add(client, update)
-        assert party.input().parts[0] == total.accumulator.sums.tobytes()
+        assert b"".join(party.input().array_blocks()) == total.accumulator.sums.tobytes()
         return body_of(total)
 
     expected = await committed(tmp_path / "wide", [encode(widened_by_hand(body)) for body in bodies], changes)
@@ -97,7 +97,7 @@ def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy
         party.add(0, update)
         squares = (np.square(array, dtype=float).sum() for array in widened_by_hand(file_of(update)).values())
         excesses.append(sum(squares) > 1)
-        assert np.linalg.norm(np.frombuffer(party.input().parts[0], "<i8") / 2.0**40) <= 1 + 1e-7
+        assert np.linalg.norm(np.frombuffer(b"".join(party.input().array_blocks()), "<i8") / 2.0**40) <= 1 + 1e-7
     assert any(excesses)
 
 

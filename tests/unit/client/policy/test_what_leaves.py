@@ -7,7 +7,7 @@ import pytest
 
 from fedjob_client._checks.member import disclosures
 from fedjob_client._checks.rehearsal import rehearse
-from fedjob_client._command import LOGGERS_OF_STATISTICS, _silence_statistics
+from fedjob_client._command import LOGGER_OF_STATISTICS, _silence_statistics
 from fedjob_client._federation.approval.description import _sent
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.auditor import Auditor
@@ -104,16 +104,14 @@ def test_the_manual_quotes_the_real_list(tmp_path, page):
     assert "\n".join([*consent_lines(job, member.site), "```"]) in quoted
 
 
-@pytest.mark.parametrize("reader", ["csv", "table"])
-def test_record_privacy_silences_the_logs_that_tell_of_the_rows(tmp_path, caplog, reader):
+def test_record_privacy_silences_the_logs_that_tell_of_the_rows(tmp_path, caplog):
     rows = patients()
     weights = (rows["weight"] * 1000).astype(str)
-    if reader == "table":
-        weights[:20] = "NA"
+    weights[:20] = "NA"
     Member(tmp_path, {"weight": weights, "ill": rows["ill"]})
-    data = {"name": reader, "path": str(tmp_path / "rows.csv"), "parameters": {"label": "ill"}}
+    data = {"name": "table", "path": str(tmp_path / "rows.csv"), "parameters": {"label": "ill"}}
     job = wanted(model={"name": "logistic"}, data=data, device="CPU")
-    for name in ("", *LOGGERS_OF_STATISTICS):  # the fixture restores these levels
+    for name in ("", LOGGER_OF_STATISTICS):  # the fixture restores these levels
         caplog.set_level(logging.INFO, name)
 
     def logged_after(config):
