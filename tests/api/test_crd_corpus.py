@@ -81,11 +81,13 @@ def refused(api_server):
     return kubectl(api_server, "apply", CORPUS / "invalid")
 
 
-def with_training(stored):
-    """Return the stored spec with the defaults of `training` that depend on the model, which no CRD can state."""
-    parsed = dump(FederatedJob.from_document(stored))["spec"]["training"]
-    derived = parsed.keys() & {"optimizer", "batchSize", "learningRate", "learningRateSchedule"}
-    return stored["spec"] | {"training": {name: parsed[name] for name in derived} | stored["spec"]["training"]}
+def with_derived(stored):
+    """Return the stored spec with the defaults that depend on other fields, which no CRD can state."""
+    parsed = dump(FederatedJob.from_document(stored))["spec"]
+    spec = stored["spec"]
+    derived = parsed["training"].keys() & {"optimizer", "batchSize", "learningRate", "learningRateSchedule"}
+    training = {name: parsed["training"][name] for name in derived} | spec["training"]
+    return spec | {"training": training, "strategy": {"weighting": parsed["strategy"]["weighting"]} | spec["strategy"]}
 
 
 @pytest.mark.parametrize("path", VALID, ids=lambda path: path.stem)
@@ -93,8 +95,8 @@ def test_a_valid_manifest_becomes_the_same_object_in_both(created, applied, path
     job = load_manifest(path)
     name, spec = job.metadata.name, dump(job)["spec"]
     assert created.refusal(path) + applied.refusal(path) == ""
-    assert with_training(created.objects[name]) == spec
-    assert with_training(applied.objects[name]) == without_nulls(spec)
+    assert with_derived(created.objects[name]) == spec
+    assert with_derived(applied.objects[name]) == without_nulls(spec)
     assert "status" not in created.objects[name]
 
 
