@@ -7,7 +7,9 @@ from tests.support.runs import fedjob, manifest, write_manifest
 
 
 def rows(first):
-    return "age,dose,died\n" + "".join(f"{30 + n % 47},{n * 7 % 13},{n % 3 // 2}\n" for n in range(first, first + 90))
+    return "age,dose,died\n" + "".join(
+        f"{(30 + n % 47) / 10},{n * 7 % 13},{n % 3 // 2}\n" for n in range(first, first + 90)
+    )
 
 
 def run(folder, name, **data):
