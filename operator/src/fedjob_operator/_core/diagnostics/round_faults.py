@@ -54,7 +54,7 @@ def settings_to_read(job: FederatedJob, number: int) -> Mapping[str, tuple[str, 
         return SCHEDULE if learning_rate(spec, number) != learning_rate(spec, 1) else {}
     defaults = training_defaults(built_in_model_name(spec), spec.model.parameters, spec.training.optimizer)
     expected = dict(SETTINGS)
-    if spec.training.learning_rate == defaults["learning_rate"]:  # nobody has asked for it
+    if spec.training.learning_rate == defaults["learning_rate"]:  # the user has not set it
         del expected["learning_rate"]
     return expected
 
