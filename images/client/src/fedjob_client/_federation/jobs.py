@@ -30,11 +30,10 @@ from fedjob_client._federation.status_log import StatusLog
 from fedjob_client._federation.transport import route_of
 from fedjob_client._federation.trust import KeyTrust
 from fedjob_client._policy.data_files import file_version
-from fedjob_client._policy.mandate import STATE_PREFIX, UPDATE_FILE, Mandate, state_name
+from fedjob_client._policy.mandate import ALONE, STATE_PREFIX, UPDATE_FILE, Mandate, state_name
 from fedjob_client._policy.member_wait import read_wait, store_wait
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._training.baseline_files import ALONE
 from fedjob_protocol._federation.jobs import Decision, JobState, Verdict
 from fedjob_protocol._federation.routes import MEMBERS_ROOT
 from fedjob_protocol._federation.site_api import MAX_JOBS, JobNotice

@@ -39,13 +39,12 @@ from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._lifecycle.stateless import Stateless, not_kept
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
-from fedjob_client._policy.mandate import state_name
+from fedjob_client._policy.mandate import ALONE, state_name
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.workload import built_in_factory
 from fedjob_client._training.algorithm import import_algorithm
-from fedjob_client._training.baseline_files import ALONE
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
 from fedjob_client._training.training import announced_examples

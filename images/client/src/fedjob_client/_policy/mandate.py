@@ -25,6 +25,8 @@ MANDATE_VARIABLE: Final = "FEDJOB_MANDATE"
 STATE_PREFIX: Final = "_job-"
 UPDATE_FILE: Final = "party.update"
 """A member's last input to a secure sum, without its mask."""
+ALONE: Final = "alone"
+"""The folder, within the state folder, of the model that a client trains alone."""
 
 
 class ProjectMandate(Message):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from fedjob_client._policy.mandate import ALONE
 from fedjob_client._training.personal import Folder, needed_rounds
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
@@ -17,7 +18,6 @@ from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.tensors import decode, encode_chunks
 from fedjob_protocol._storage.durable import write_durably
 
-ALONE: Final = "alone"
 _NAME: Final = re.compile(r"model-(?P<round>\d+)\.(safetensors|problem)")
 
 
