@@ -49,9 +49,6 @@ class Partial(Noting):
 
 
 class Reporting(Noting):
-    def metrics(self, outputs, targets):
-        return {"steps": self.model.steps.item(), "average": self.model.average.sum()}
-
     def fit(self, config):
         count, metrics = super().fit(config)
         print(f"after {self.model.steps} steps: {self.model.average}")
@@ -63,6 +60,23 @@ def test_notes_and_counters_change_no_bit_in_a_process_or_on_hosts(trainer, tmp_
     config, bare = a_host_config(trainer), a_host_config(Bare)
     assert alone(config, initial_model(config)) == alone(bare, initial_model(bare))
     assert_same_on_hosts(config, tmp_path)
+
+
+def test_a_metric_of_a_counter_is_refused_until_the_model_keeps_it():
+    class Counted(Noting):
+        def metrics(self, outputs, targets):
+            return {"steps": self.model.steps.float()}
+
+    class Kept(Counted):
+        also_shared = ("steps",)
+
+    def train(kind):
+        trainer = kind(a_context())
+        return trainer.train(trainer.init(0), TrainConfig(round=1))
+
+    with pytest.raises(TrainerError, match=r'also_shared = \["steps"\]'):
+        train(Counted)
+    assert train(Kept).delta["steps"] > 0
 
 
 def test_a_buffer_without_initial_values_does_not_change_the_initial_model():

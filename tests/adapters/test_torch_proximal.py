@@ -89,7 +89,7 @@ def by_hand(net, config):
         net.weight.data -= RATE * (net.weight.grad + config.proximal_mu * net.weight.data)
 
 
-def trained(loop, *, sparse=False, frozen=False, own_term=False):
+def trained(loop, *, sparse=False, frozen=False, own_term=None):
     class Mine(TorchTrainer):
         adds_proximal_term = own_term
 
@@ -149,7 +149,7 @@ def test_a_loop_that_nothing_adds_the_term_to_is_refused():
         trained(on_a_copy)
 
 
-def test_a_loop_with_its_own_term_is_warned_until_it_says_so(caplog):
+def test_a_loop_with_its_own_term_is_refused_until_it_says_so():
     def loop(net, config):
         def step(optimizer, closure):
             closure()
@@ -159,6 +159,30 @@ def test_a_loop_with_its_own_term_is_warned_until_it_says_so(caplog):
         stepping(optim.SGD, step)(net, config)
 
     assert trained(loop, own_term=True) == pytest.approx(0.5, abs=1e-5)
-    assert not caplog.text
-    trained(loop)
-    assert "adds_proximal_term" in caplog.text
+    with pytest.raises(TrainerError, match=r"may count twice.*adds_proximal_term"):
+        trained(loop)
+
+
+def test_a_loop_that_only_logs_mu_gets_the_term_once():
+    def loop(net, config):
+        assert config.proximal_mu == 3
+        LOOPS["plain"](net, config)
+
+    assert trained(loop, own_term=False) == pytest.approx(0.5, abs=1e-5)
+
+
+def test_a_loop_that_adds_the_correction_again_is_refused():
+    class Mine(TorchTrainer):
+        def make_model(self):
+            return nn.Embedding.from_pretrained(torch.zeros(1, 1), freeze=False)
+
+        def fit(self, config):
+            gradient(self.model)
+            self.model.weight.grad += torch.as_tensor(config.correction.get("weight", 0))
+            optim.SGD(self.model.parameters(), RATE).step()
+            return 1, {}
+
+    trainer = Mine(a_context())
+    params = trainer.init(0)
+    with pytest.raises(TrainerError, match=r"reads config\.correction"):
+        trainer.train(params, TrainConfig(round=1, correction={"weight": params["weight"] + 1}))

@@ -12,11 +12,11 @@ def rows(first):
     )
 
 
-def run(folder, name, **data):
+def run(folder, name, command=("run", "--dir", "run"), **data):
     groups = [{"name": site, "replicas": 1, "data": {"path": f"{site}.csv"}} for site in ("north", "south")]
     data = {"name": name, "path": "test.csv", "parameters": {"label": "died", "testPath": "test.csv"}, **data}
     job = manifest("copied", rounds=1, model={"name": "logistic"}, data=data, clientGroups=groups)
-    return fedjob("run", write_manifest(folder, job), "--dir", "run", cwd=folder)
+    return fedjob(*command, write_manifest(folder, job), cwd=folder)
 
 
 @pytest.mark.parametrize("name", ["csv", "table"])
@@ -32,3 +32,11 @@ def test_a_partition_gives_each_site_another_part_of_its_copy(tmp_path):
     write_files(tmp_path, {"north.csv": rows(0), "south.csv": rows(0), "test.csv": rows(200)})
     done = run(tmp_path, "csv", partition={"scheme": "IID"})
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize("first_in_south", [0, 100])
+def test_check_refuses_only_the_tables_that_a_run_would(tmp_path, first_in_south):
+    write_files(tmp_path, {"north.csv": rows(0), "south.csv": rows(first_in_south), "test.csv": rows(200)})
+    done = run(tmp_path, "table", ["check"])
+    assert done.returncode == (0 if first_in_south else 1), done.stderr
+    assert ("north and south have identical data" in done.stderr) == (not first_in_south)

@@ -153,6 +153,8 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
     if location == ("metadata", "name") and details["type"] == "missing" and "generateName" in details["input"]:
         advice = "only `kubectl create` uses metadata.generateName, so give a name, as with --set metadata.name=NAME"
         return Problem(path_of(location), f"missing; {advice}")
+    if location == ("spec", "model") and details["type"] == "missing":
+        return Problem("spec.model", "missing; write model: {name: NAME}, with a built-in or any name for your trainer")
     return Problem(path_of(location), _message(details))
 
 

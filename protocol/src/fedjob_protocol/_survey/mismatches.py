@@ -424,7 +424,7 @@ def _judge_flags(
 
 
 def _has_other_words(column: BySite) -> bool:
-    """Return whether a site shares no level with the others, and seems to have its own words for theirs.
+    """Return whether a site adds a mark to a level, or shares none with the others and has its own words for theirs.
 
     Sites may well have their own wards. So it takes as many levels, and two sites that agree or an abbreviation.
     """
@@ -432,6 +432,9 @@ def _has_other_words(column: BySite) -> bool:
     sites = Counter(frozenset(level.key for level in part.levels) for part in parts)
     for part in parts:
         own = frozenset(level.key for level in part.levels)
+        is_misspelt = any(key.rstrip(".,;:") in keys - own for key in own for keys in sites)  # female. for female
+        if is_misspelt and not rules.has_sign(part, Sign.VALID_LEVELS):
+            return True
         others = [keys for keys in sites if keys != own]
         has_rare_shared = part.has_rare and not part.has_unknown
         if not 1 < len(own) <= rules.FEW_LEVELS or has_rare_shared or any(own & keys for keys in others):

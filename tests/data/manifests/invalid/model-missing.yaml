@@ -1,4 +1,4 @@
-# expect: spec.model: missing
+# expect: spec.model: missing; write model: {name: NAME}
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata: {name: model-missing}

@@ -36,17 +36,25 @@ def advised(warnings):
 
 @CODED
 @pytest.mark.parametrize("suffix", [".jsonl", ".csv", ".parquet"])
-def test_the_options_in_the_warning_split_texts(tmp_path, suffix, title, codes):
+def test_the_options_in_the_refusal_split_texts(tmp_path, suffix, title, codes):
     path = written(tmp_path / f"a{suffix}", [{"text": f"t{at}", title: code} for at, code in enumerate(codes)])
     survey, (data,) = surveyed("texts", [path], **advised([refusal("texts", path)]))
     assert (len(data.train), list(data.test.x), survey.warnings) == (40, [f"t{at}" for at in range(40, 52)], ())
 
 
 @CODED
-def test_the_options_in_the_warning_split_a_table(tmp_path, title, codes):
+def test_the_options_in_the_refusal_split_a_table(tmp_path, title, codes):
     columns = {key: cells[: len(codes)] for key, cells in visits(each=1).items()} | {title: np.array(codes)}
-    warnings = tables.surveyed(tables.table(tmp_path, columns)).warnings
-    assert tables.table(tmp_path, columns, **advised(warnings)).test.numbers.tolist() == [*range(40, 52)]
+    with pytest.raises(ColumnError) as caught:
+        tables.surveyed(tables.table(tmp_path, columns))
+    assert title.lower() not in caught.value.public
+    assert tables.table(tmp_path, columns, **advised([str(caught.value)])).test.numbers.tolist() == [*range(40, 52)]
+
+
+def test_a_column_with_valid_codes_is_an_input_and_no_split(tmp_path):
+    columns = {key: cells[:52] for key, cells in visits(each=1).items()} | {"subset": np.arange(52) % 2 + 1}
+    survey = tables.surveyed(tables.table(tmp_path, columns, recode={"subset": {"valid": [1, 2]}}))
+    assert "subset" in [column.key for column in survey.sites[0].summary.columns]
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from fedjob import Job
+from fedjob_client._datasets.csv_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.registry import load_dataset
 from fedjob_client._tables.site_table import SiteTable
@@ -16,7 +17,7 @@ from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._survey.totals import total_summary, with_patient_rows
 from fedjob_protocol._tables.summary import Question, SurveyedSite
-from fedjob_protocol.config import DataConfig
+from fedjob_protocol.config import ClientConfig, DataConfig
 from tests.support.visits import visits, written
 
 AT = np.arange(60)
@@ -135,3 +136,50 @@ def test_a_draft_names_the_columns_of_each_site(tmp_path):
     spec = Job.from_tables(files, label="ill", model="trees").spec
     assert spec.data.parameters["split"] == "split"
     assert [group.data.parameters["group"] for group in spec.client_groups] == ["patient_id", "mrn"]
+
+
+@pytest.mark.parametrize(
+    ("each", "parameters", "privacy", "is_refused"),
+    [
+        (3, {}, None, True),
+        (1, {}, None, False),
+        (3, {"group": "patient_id"}, None, False),
+        (3, {"testPath": "rows.csv"}, None, False),
+        (3, {}, {"differential": {"unit": "Client", "clipNorm": 1, "noiseMultiplier": 1, "maxEpsilon": 8}}, False),
+    ],
+)
+def test_csv_refuses_to_part_a_patient_s_rows(tmp_path, monkeypatch, each, parameters, privacy, is_refused):
+    monkeypatch.chdir(tmp_path)
+    written(tmp_path / "rows.csv", visits(each=each, arm=AT % 2))
+    data = DataConfig(name="csv", path="rows.csv", parameters={"label": "ill", "features": ["arm"], **parameters})
+    names = {"job_uid": "job", "job_name": "job", "name": "site", "group": "site"}
+    config = ClientConfig(**names, index=0, seed=0, data=data, model={"name": "logistic"}, privacy=privacy)
+    order = column_order(config)
+    dataset = load_dataset(data)
+    if is_refused:
+        with pytest.raises(ClientError, match=r"'patient_id' repeats.*data\.parameters\.group"):
+            order.arrange(dataset)
+    else:
+        assert order.arrange(dataset).train.names == ("arm",)
+
+
+@pytest.mark.parametrize("noise", [0, 3])
+def test_the_time_of_follow_up_in_another_unit_is_no_input(tmp_path, noise):
+    rng = np.random.default_rng(2)
+    days = rng.integers(1, 900, 60)
+    columns = visits(each=1, days=days, months=(days / 30.4 + rng.normal(0, noise, 60)).round(1))
+    path = str(written(tmp_path / "rows.csv", columns))
+    site = SiteTable(DataConfig(name="table", path=path, parameters={"time": "days", "event": "ill"}), "cox")
+    survey, _ = pool([SurveyedSite(client=0, name="here", summary=summarise(site, Question(), OWN_CLIENT))], "cox")
+    assert [error.partition(":")[0] for error in survey.errors] == (
+        [] if noise else ["column 'months' gives the label away"]
+    )
+
+
+@pytest.mark.parametrize("valid", [[], ["placebo", "drug."]])
+def test_a_level_with_a_stray_mark_at_one_site_is_refused_unless_it_is_valid(tmp_path, valid):
+    (here,) = surveyed(table(tmp_path, visits(each=1))).sites
+    marked = visits(each=1, seed=6, arm=np.resize(["drug.", "placebo"], 60))
+    (east,) = surveyed(table(tmp_path, marked, recode={"arm": {"valid": valid}})).sites
+    survey, _ = pool([here, east.model_copy(update={"client": 1, "name": "east"})], "logistic")
+    assert any("drug., placebo at east" in error for error in survey.errors) == (not valid)

@@ -16,6 +16,8 @@ from pydantic import Field
 from fedjob_client._checks.proposals import proposed_ignore, proposed_roles
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._files.folders import in_copy, trial_folder
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._program.data_info import data_info
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tables.without_pandas import hide_pandas
@@ -30,6 +32,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._survey.totals import pool_totals
+from fedjob_protocol._survey.warnings import copied
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
@@ -69,14 +72,14 @@ class _ClientLoader:
     def __init__(self) -> None:
         self._shared_loader: JobLoader | None = None
 
-    def load(self, config: ClientConfig) -> Trainer:
+    def load(self, config: ClientConfig) -> Loaded:
         if not trainer_part_of(config).has_costly_factory:
-            return JobLoader(config, Settings()).load(config).trainer
+            return JobLoader(config, Settings()).load(config)
         if self._shared_loader is None:
             self._shared_loader = JobLoader(config, Settings(), SharedData())
         else:
             self._shared_loader = self._shared_loader.for_data_of(config)
-        return self._shared_loader.load(config).trainer
+        return self._shared_loader.load(config)
 
 
 def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Preparation | None]:
@@ -152,19 +155,24 @@ def run(request: Request) -> Result:
     trainers = {}
     proposals = {}
     personal: dict[str, str] = {}
+    owners: dict[str, str] = {}
     for config in request.clients:
         name = config.group if groups.count(config.group) == 1 else config.name
         try:
-            trainer = loader.load(config.model_copy(update={"newton": config.newton or request.fits}))
+            loaded = loader.load(config.model_copy(update={"newton": config.newton or request.fits}))
         except ClientError as error:
             names_its_file = str(config.data.path) in str(error)
             if config.algorithm is None or names_its_file:
                 raise
             raise DataError(f"{name}: {error}") from error
-        table = table_of(trainer)
+        table = loaded.table
         if table is None:
             raise DataError(f"{config.group} has the data set {config.data.name}; a data check needs table")
         trainers[name] = table
+        if digest := data_info(loaded).get("rows_digest"):
+            first = owners.setdefault(digest, name)
+            if first != name and not config.trainer:  # a user's trainer may take its own part of the files
+                raise DataError(copied(first, name))
         if config.group not in proposals:
             proposals[config.group] = proposed_roles(table.site)
             personal |= proposed_ignore(table.site)

@@ -22,7 +22,7 @@ from fedjob_client._datasets.reading.header import NUMERAL
 from fedjob_client._datasets.reading.identifying import refuse_identifying
 from fedjob_client._datasets.reading.keys import key_among, name_key, spelling, value_key
 from fedjob_client._datasets.reading.options import Cell, FileFormat, Wanted
-from fedjob_client._datasets.reading.roles import by_patient, patient_keys, place_of
+from fedjob_client._datasets.reading.roles import by_patient, is_repeated, means_person, patient_keys, place_of
 from fedjob_client._datasets.reading.user_ids import user_keys
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
 from fedjob_client.errors import DataError, RefusedError
@@ -79,7 +79,9 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     if guard:
         guard.check_examples(grid, features, label, x, y, has_classes=settings.classes is not None)
     has_names = grid.names is not None
-    heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)))
+    holds_out_any_row = has_names and group is None and user is None and settings.test_path is None
+    parted = _repeated_id(grid, form, label) if holds_out_any_row and guard is None else None
+    heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)), parted=parted)
     return Split(
         x=x,
         y=y,
@@ -89,6 +91,16 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
         users=None if user is None else user_keys(grid, user, form),
         patients=patients,
     )
+
+
+def _repeated_id(grid: Grid, form: FileFormat, label: int) -> str | None:
+    """Return the name of a column that clearly identifies people, of whom some have several rows."""
+    reader = Columns(grid, form, notes=[])
+    for place in range(len(grid.columns)):
+        codes = reader.patients(place) if place != label and means_person(grid, place) else None
+        if codes is not None and is_repeated(codes):
+            return grid.name(place)
+    return None
 
 
 def _wanted(settings: CsvParameters, guard: CsvGuard | None) -> Wanted:

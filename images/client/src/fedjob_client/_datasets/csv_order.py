@@ -12,10 +12,11 @@ from fedjob_client._datasets.reading.header import NUMERAL
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.reader import load_libraries
 from fedjob_client.data.dataset import Dataset, Split
+from fedjob_client.errors import DataError
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.csv_columns import MAX_NAME_BYTES, MAX_NAMES, MAX_NOTES, CsvColumns, hashed, places_of
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.config import ClientConfig, Role
 
 
 def keys_of(names: Sequence[str] | None) -> tuple[str, ...]:
@@ -43,11 +44,16 @@ class ColumnOrder:
     """The columns in the file's order."""
     counts_classes: bool = False
     is_label_named: bool = False
+    refuses_parted: bool = False
+    """False with differential privacy, where no row may decide on a refusal."""
 
     def arrange(self, dataset: Dataset) -> Dataset:
-        """Return a data set in the wanted order, and note its columns."""
+        """Return a data set in the wanted order, and note its columns; raise `DataError` for a repeated patient."""
         split = dataset.loaded
         if split is not None and split.heading is not None:
+            if self.refuses_parted and (name := split.heading.parted):
+                problem = f"column {name!r} repeats, so patients would be both trained on and held out"
+                raise DataError(f"data: {problem}; name it in data.parameters.group, or name held-out rows in testPath")
             names = keys_of(split.names)
             label = split.heading.label
             if label and name_key(label) not in names:  # otherwise only its spelling tells it from a feature
@@ -103,6 +109,7 @@ def column_order(config: ClientConfig) -> ColumnOrder | None:
         wanted=config.columns.names if config.columns else (),
         counts_classes=config.data.name == "csv" and is_classifier,
         is_label_named=isinstance(config.data.parameters.get("label"), str),
+        refuses_parted=config.role is Role.TRAINER and not (config.privacy and config.privacy.differential),
     )
 
 

@@ -1,7 +1,7 @@
 """Recognise a split that a column states in codes. Their meaning is a guess, so the user has to confirm it.
 
 For example, a column ``is_test`` with 0 and 1 probably marks the rows that must not be trained on. The job does not act
-on that guess. It gives a warning with the options that recode the column to the sides ``train`` and ``test``. A
+on that guess. It is refused with the options that recode the column to the sides ``train`` and ``test``. A
 column's *title* is its key without separators: ``istest``.
 """
 
@@ -18,7 +18,7 @@ CODED_AT_MEMBER: Final = (
     "a column seems to mark test rows with codes, but any row may be trained on; in the site's policy, name it as "
     "split and recode it to train and test, or list it in ignore"
 )
-"""The warning at a site with a policy. It names no column, since the site may withhold it."""
+"""The refusal at a site with a policy. It names no column, since the site may withhold it."""
 _SIDE: Final = "train(?:ing)?|val(?:id|idation)?|dev|test(?:ing)?|holdout|heldout"
 _FLAG_TITLE: Final = re.compile(rf"(is|in|for)({_SIDE})(set|data)?|({_SIDE})(set|split)|holdout|heldout")
 """Titles such as ``istest``, where 1 means the side that is named."""
@@ -62,8 +62,8 @@ def guessed_sides(key: str, cells: Iterable[str]) -> dict[str, str]:
     return {training: "train", **dict(zip(codes, held_out, strict=True))}
 
 
-def coded_split_warning(key: str, sides: dict[str, str]) -> str:
-    """Return the warning about such a column, with the options that make a job obey it."""
+def coded_split_problem(key: str, sides: dict[str, str]) -> str:
+    """Return the refusal of such a column, with the options that make a job obey it."""
     rule = {"values": sides}
     if key.isidentifier():
         recode = f"spec.data.parameters.recode.{key}={json.dumps(rule)}"

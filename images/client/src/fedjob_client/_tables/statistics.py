@@ -6,7 +6,7 @@ may ask again with another `Question`, which lists the values that other sites h
 leaves out.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -15,7 +15,7 @@ import numpy as np
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.reading.table import Column
-from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
+from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_problem, guessed_sides, has_split_title
 from fedjob_client._tables.cells import as_category, gaps
 from fedjob_client._tables.column_summary import summarise_column, with_all_levels, withheld_summary
 from fedjob_client._tables.inspection import Inspection
@@ -65,11 +65,12 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
 
     Raises:
         RefusedError: The site has too few rows.
-        DataError: It has none, or too many columns, or numbers that are too large.
+        DataError: It has none, too many columns, numbers that are too large, or a split in codes.
     """
     train, test = site.used(column.key for column in usable(site) if column.key not in question.left_out)
     if not site.sends_true_sums:  # otherwise, the sites have counted their patients together
         check_rows(len(train.numbers), limits, train.patients)
+    _refuse_coded_split(site)
     design = site.design
     summariser = _Summariser(site, train, question, limits, names_all=names_all)
 
@@ -82,8 +83,8 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
     else:
         outcome = training_label
     time = None if design.time is None else summariser.summarise(train.table.columns[design.time])
-    has_plain_label = design.outcome not in (Outcome.SURVIVAL, Outcome.NONE)
-    labels = train.outcome.values[train.numbers] if has_plain_label else None
+    target = train.outcome if design.time is None else train.table.columns[design.time]
+    labels = None if design.outcome is Outcome.NONE else target.values[train.numbers]
     columns = tuple(summariser.summarise(column, labels) for column in site.features[:MAX_COLUMNS])
 
     labelled_rows = len(site.train.numbers) + len(site.test.numbers)
@@ -104,7 +105,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         time=time,
         columns=columns,
         notes=_first_distinct([*train.table.notes, *test.table.notes]),
-        warnings=_first_distinct(_warnings(site)) or None,
+        warnings=_first_distinct([*train.table.warnings, *test.table.warnings, *personal_warnings(site)]) or None,
         split_column=_unused_split_column(site),
         repeated=tuple(summariser.inspection.repeated())[:MAX_NOTES] or None,
         unmatched=tuple(site.unmatched[:MAX_NOTES]) or None,
@@ -131,6 +132,7 @@ class _Summariser:
         self._names_all = names_all
         self._has_outcome = site.design.outcome is not Outcome.NONE
         self._withheld_keys = withheld_columns(site, limits.min_cell)
+        self._is_survival = site.design.outcome is Outcome.SURVIVAL
         is_first_question = question == Question()
         self.inspection = Inspection(site, train, limits, logs=is_first_question)
 
@@ -141,6 +143,8 @@ class _Summariser:
         column = replace(column, values=column.values[self._train.numbers])
         known_levels = self._question.known.get(column.key, ())
         summary = summarise_column(column, labels, known_levels, self._min_cell, self._patients)
+        if self._is_survival and summary.leak is Leak.SEPARATES:  # the time in another unit, rounded
+            summary = summary.model_copy(update={"leak": Leak.REPEATS})
         may_leak_by_missing = self._has_outcome and summary.missing > 0
         if may_leak_by_missing and summary.leak is not Leak.REPEATS:  # that would be the stronger finding
             outcome = self._train.outcome.values[self._train.numbers]
@@ -173,24 +177,17 @@ def _first_distinct(lines: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(lines))[:MAX_NOTES]
 
 
-def _warnings(site: SiteTable) -> Iterator[str]:
-    """Yield the reader's warnings, and those on inputs that seem to be personal or to mark training and test rows."""
-    yield from site.train.table.warnings
-    yield from site.test.table.warnings
-    yield from personal_warnings(site)
-    has_model = site.design.outcome is not Outcome.NONE
-    has_stated_split = site.train.table.split is not None
-    if not has_model or has_stated_split:
+def _refuse_coded_split(site: SiteTable) -> None:
+    """Raise `ColumnError` if an input seems to mark training and test rows, unless its codes are listed as valid."""
+    if site.design.outcome is Outcome.NONE or site.train.table.split is not None:
         return
     for column in usable(site):
-        if not has_split_title(column.key):
+        if not has_split_title(column.key) or site.settings.valid_keys(column.key):
             continue
         category = as_category(column)
-        cells = (category.levels[code] for code in category.values if code >= 0)
-        side_by_code = guessed_sides(column.key, cells)
-        if side_by_code:
-            is_member = offer_of(site.config) is not None  # its warning quotes no cell
-            yield CODED_AT_MEMBER if is_member else coded_split_warning(column.key, side_by_code)
+        if sides := guessed_sides(column.key, (category.levels[code] for code in category.values if code >= 0)):
+            as_input = ", or to keep it as an input, list its codes under valid in its recode"
+            raise ColumnError(coded_split_problem(column.key, sides) + as_input, CODED_AT_MEMBER + as_input)
 
 
 def _unused_split_column(site: SiteTable) -> str | None:

@@ -37,6 +37,8 @@ class Heading:
     """Name of the label's column."""
     notes: tuple[str, ...]
     """The reader's guesses."""
+    parted: str | None = None
+    """Name of a column of patients whose rows would be both trained on and held out."""
 
 
 @dataclass(frozen=True, slots=True)

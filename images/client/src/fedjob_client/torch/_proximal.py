@@ -7,7 +7,6 @@ A training runs inside `each_step`, which registers global hooks with ``torch.op
 cancellation also work in a user's own loop, without any change to it.
 """
 
-import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -16,12 +15,9 @@ import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 from fedjob_client._instrumentation.step_meter import meter_of
-from fedjob_client._instrumentation.watched_settings import WatchedConfig as WatchedConfig  # noqa: PLC0414 - released here
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._corrected_steps import CorrectedSteps
 from fedjob_client.trainer import TrainConfig
-
-_log = logging.getLogger(__name__)
 
 
 class ProximalTerm:
@@ -149,18 +145,19 @@ def each_step(
             handle.remove()
 
 
-def check_term(*, was_added: bool, was_read: bool) -> None:
-    """Raise `TrainerError` if nothing can have added the term to a training; warn if it may count twice.
+def check_term(*, was_added: bool, was_read: bool, declared: bool | None) -> None:
+    """Raise `TrainerError` if nothing can have added the term to a training, or if it may count twice.
 
-    ``was_added`` says that our hook has added it, and ``was_read`` that the user's loop has read ``proximal_mu``.
+    ``was_added`` says that our hook has added it, ``was_read`` that the user's loop has read ``proximal_mu``, and
+    ``declared`` is the ``adds_proximal_term`` of its class.
     """
     if not was_added and not was_read:
         raise TrainerError(
             "strategy is FedProx, but no optimizer of torch.optim stepped the parameters of self.model, so its term "
             "was not added; use one, or add config.proximal_mu * (w - w_start) to the gradient in fit"
         )
-    if was_added and was_read:
-        _log.warning(
-            "the trainer reads config.proximal_mu; if it adds FedProx's term, that counts twice: "
-            "set adds_proximal_term = True in its class"
+    if was_added and was_read and declared is None:
+        raise TrainerError(
+            "fit reads config.proximal_mu, so FedProx's term may count twice; in the trainer's class, set "
+            "adds_proximal_term = True if the loop adds the term, or False if it only reads the value"
         )

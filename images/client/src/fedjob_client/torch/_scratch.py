@@ -13,7 +13,7 @@ import logging
 import random
 import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
@@ -41,8 +41,6 @@ class ScratchBuffers:
     def __init__(self, keys: Iterable[str] = (), *, is_rehearsal: bool = False) -> None:
         self._keys = set(keys)
         self._is_rehearsal = is_rehearsal
-        self._reported: set[str] = set()
-        """The buffers that the trainer's ``metrics`` reads, which only causes a warning."""
 
     def watched(self, trainer: Any, fit: Callable[[TrainConfig], Result]) -> Callable[[TrainConfig], Result]:
         """Wrap a training loop, so that it raises `TrainerError` if it reads a buffer that was admitted as unread."""
@@ -90,12 +88,6 @@ class ScratchBuffers:
         have_run = [self._check_use(twin, use) for use in uses]
         if not any(have_run):  # then nothing shows that predictions do without the buffers
             raise lost_error(sorted(self._keys))
-        if self._reported:
-            _log.warning(
-                "metrics reads %s, which starts anew at the evaluator, in workers and after a restart; name it in "
-                "also_shared or spec.model.exclude to keep it",
-                shortened(sorted(self._reported), 10),
-            )
 
     def _check_use(self, twin: Any, use: Callable[[], object]) -> bool:
         """Return whether the trainer supports a use of its model; raise `TrainerError` if that reads a buffer."""
@@ -116,32 +108,11 @@ class ScratchBuffers:
         """Raise `TrainerError` if the block reads one of the buffers, or carries its values into another tensor."""
         taint = Taint({key: value for key, value in _buffers(trainer).items() if key in self._keys})
         inner = InnerOperations(taint) if self._is_rehearsal else nullcontext()
-        with self._exempting_metrics(trainer, taint), taint, inner:
+        with taint, inner:
             yield taint
         kept = [value for key, value in _buffers(trainer).items() if key not in self._keys]
         if read := taint.read | taint.sources([*trainer.model.parameters(), *kept]):
             raise lost_error(sorted(read))
-
-    @contextmanager
-    def _exempting_metrics(self, trainer: Any, taint: Taint) -> Iterator[None]:
-        """Let the method ``metrics`` report a buffer, which does not affect the model."""
-        if "metrics" in vars(trainer):  # an attribute of the user's
-            yield
-            return
-        metrics = trainer.metrics
-
-        def reporting(*arguments: Any, **named: Any) -> Mapping[str, Any]:
-            before = set(taint.read)
-            values = dict(metrics(*arguments, **named))
-            self._reported |= (taint.read - before) | taint.sources(values)
-            taint.read = before
-            return {name: taint.unmarked(value) for name, value in values.items()}
-
-        trainer.metrics = reporting
-        try:
-            yield
-        finally:
-            del trainer.metrics
 
 
 def _buffers(trainer: Any) -> dict[str, Any]:

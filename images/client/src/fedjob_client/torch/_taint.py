@@ -50,14 +50,6 @@ class Taint(TorchFunctionMode):  # type: ignore[misc, unused-ignore]
                 sources.update(self._marks.get(storage, ()))
         return sources
 
-    def unmarked(self, value: Any) -> Any:
-        """Return a copy of a tensor that counts as independent."""
-        if not torch.is_tensor(value) or not self.sources(value):
-            return value
-        copy = value.clone()
-        self._marks.pop(_storage(copy), None)
-        return copy
-
     @override
     def __torch_function__(
         self, func: Callable[..., Any], types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None

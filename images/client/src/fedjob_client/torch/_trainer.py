@@ -80,8 +80,8 @@ class TorchTrainer:
     """
     also_shared: ClassVar[Sequence[str]] = ()
     """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
-    adds_proximal_term: ClassVar[bool] = False
-    """Set it to true if your loop adds FedProx's term itself, from ``config.proximal_mu``."""
+    adds_proximal_term: ClassVar[bool | None] = None
+    """Whether your loop adds FedProx's term itself. A loop that reads ``config.proximal_mu`` has to say so."""
     splits_batches: ClassVar[bool] = False
     """Set it to true to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
 
@@ -553,11 +553,13 @@ class TorchTrainer:
         needs_term = config.proximal_mu and not self.adds_proximal_term
         watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
         with each_step(watched, self.model.parameters() if needs_term else (), shared) as term:
-            reads_of(watched).discard("proximal_mu")  # only the loop's own reading counts
+            reads_of(watched).difference_update(("proximal_mu", "correction"))  # only the loop's own reading counts
             count, metrics = self.__checked_fit(fit, watched)
         if needs_term and count:
-            check_term(was_added=term.was_added, was_read=watched.has_told_mu)
+            check_term(was_added=term.was_added, was_read=watched.has_told_mu, declared=self.adds_proximal_term)
             reads_of(watched).add("proximal_mu")  # so that it is not reported as an ignored setting
+        if "correction" in reads_of(watched) and config.correction:
+            raise TrainerError("fit reads config.correction, which the optimizer's steps get already; remove that code")
         step_sizes = term.corrected.sizes() if term.corrected and count else None
         return count, metrics, step_sizes
 

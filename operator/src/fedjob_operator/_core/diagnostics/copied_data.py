@@ -5,6 +5,7 @@ from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.group_data import effective_data
+from fedjob_protocol._survey.warnings import copied
 
 
 def compare_rows(context: Context) -> Step | None:
@@ -14,10 +15,8 @@ def compare_rows(context: Context) -> Step | None:
         info = context.seen.infos.get(pod.incarnation) if index == pod.index else None  # a host counts once
         first = owners.setdefault(info.rows_digest, index) if info and info.rows_digest else index
         if first != index and not _may_divide_itself(context, first, index):
-            names = " and ".join(site_name(context.job, client) for client in sorted((first, index)))
-            remedy = "give each client its own data, or name them only in spec.data, with partition: {scheme: IID}"
-            message = f"{names} have identical data, so the job would count those rows several times; {remedy}"
-            return failed(context, context.status, Reason.DATA_ERROR, message)
+            names = (site_name(context.job, client) for client in sorted((first, index)))
+            return failed(context, context.status, Reason.DATA_ERROR, copied(*names))
     return None
 
 

@@ -13,7 +13,7 @@ from typing import Final
 from fedjob_client._datasets.media.label_warnings import Fault
 from fedjob_client._datasets.media.records import Records
 from fedjob_client._datasets.reading.table import Table
-from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_warning, guessed_sides, has_split_title
+from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, coded_split_problem, guessed_sides, has_split_title
 from fedjob_client._datasets.split_column import Side, is_split_column, side_of
 from fedjob_protocol._codes.errors import shortened
 
@@ -72,7 +72,7 @@ def _coded_splits(records: Records, keys: Iterable[str]) -> Iterator[str]:
     for key in filter(has_split_title, keys):
         if sides := guessed_sides(key, records.texts(key)):
             _log.info("%s: the codes of column %r may mean %s", records.name, key, sides)
-            yield coded_split_warning(key, sides) if records.may_tell_names else CODED_AT_MEMBER
+            yield coded_split_problem(key, sides) if records.may_tell_names else CODED_AT_MEMBER
 
 
 def _has_values(records: Records, key: str) -> bool:
