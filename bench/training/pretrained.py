@@ -36,7 +36,8 @@ TABLE: Final = """\
 
 def fedjob(folder: Path, *arguments: str) -> float:
     """Run a command in a folder, and return its seconds."""
-    began, command = time.perf_counter(), [sys.executable, "-m", "fedjob", *arguments]
+    began = time.perf_counter()
+    command = [sys.executable, "-m", "fedjob", *arguments]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if done.returncode:
         sys.exit(f"bench: fedjob {arguments[0]} failed:\n{done.stdout}{done.stderr}")
@@ -68,13 +69,16 @@ def measure(kind: str, problem: Problem, folder: Path, parts: Sequence[str]) -> 
     """Print the accuracies. If all parts run, also print the targets, and return a row of `TABLE`."""
     sizes = [len(own) for own in problem.train.values()]
     print(f"{BASES[kind]}: {', '.join(map(str, sizes))} training examples, {len(problem.test)} to test", flush=True)
-    found, times = {}, {}
+    found = {}
+    times = {}
     for name, accuracy, seconds in results(kind, problem, folder, parts):
-        found[name], times[name] = 100 * accuracy, seconds
+        found[name] = 100 * accuracy
+        times[name] = seconds
         print(f"  {name:<12} {accuracy:.1%} in {seconds:.0f} s", flush=True)
     if set(parts) != set(PARTS):
         return None
-    gain, ratio = found["federated"] - max(found[site] for site in SITES), times["federated"] / times["pooled"]
+    gain = found["federated"] - max(found[site] for site in SITES)
+    ratio = times["federated"] / times["pooled"]
     for check in (
         Check(name="federated above the best site alone", value=gain, unit="pts", goal=0, at_most=False),
         Check(name="federated below pooled", value=found["pooled"] - found["federated"], unit="pts", goal=3),

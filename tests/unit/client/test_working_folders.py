@@ -71,18 +71,68 @@ def refuse_hard_links(monkeypatch):
     monkeypatch.setattr(os, "link", mock.Mock(side_effect=OSError(errno.EXDEV, "another disk")))
 
 
-@pytest.mark.parametrize("way", ["copied", "input", "input on another disk", "data"])
+@pytest.mark.parametrize("way", ["copied", "input", "input on another disk", "data", "much data"])
 def test_other_programs_see_real_files(home, tmp_path, monkeypatch, way):
     if "another disk" in way:
         refuse_hard_links(monkeypatch)
-    workspace = opened(home, inputs=["im*"] if "input" in way else [], data=["images"] if way == "data" else [])
-    with as_client(workspace, data={"name": "own", "path": "images" if way == "data" else None}):
+    if way == "much data":
+        monkeypatch.setattr(listing, "MAX_DATA_FILES", len(IMAGES) - 1)
+    workspace = opened(home, inputs=["im*"] if "input" in way else [], data=["images"] if "data" in way else [])
+    with as_client(workspace, data={"name": "own", "path": "images" if "data" in way else None}):
         found = subprocess.check_output(["find", "images", "-type", "f"], text=True).split()
         with tarfile.open(tmp_path / "all.tar", "w") as archive:
             archive.add("images")
             archived = [member.name for member in archive.getmembers() if member.isfile()]
         assert sorted(found) == archived == sorted(IMAGES)
-        assert Path("images/a/1.txt").samefile(home / "images/a/1.txt") == (way in {"input", "data"})
+        assert Path("images/a/1.txt").samefile(home / "images/a/1.txt") == (way in {"input", "much data"})
+
+
+@pytest.mark.parametrize("hosts", [None, 2])
+@pytest.mark.parametrize("path", ["data", "data/rows.txt", "linked"])
+def test_a_client_that_writes_into_its_data_changes_only_its_own(home, path, hosts):
+    (home / "linked").symlink_to("data")
+    file = Path(Path(path).parts[0], "rows.txt")
+    workspace = opened(home, data=[path])
+    for index in (0, 1):
+        with as_client(workspace, 0 if hosts else index, hosts=hosts, data={"name": "own", "path": path}):
+            folders.switch_client(config_of(index))
+            assert file.read_text() == "rows"
+            file.write_text(str(index))
+    close_workspace(workspace)
+
+    assert texts(home / "data") == {"rows.txt": "rows"}
+    assert texts(workspace.root) == {f"client-{index}/project/{file.as_posix()}": str(index) for index in (0, 1)}
+
+
+def test_the_initial_model_is_copied_beside_data_that_are_too_large(home, monkeypatch):
+    monkeypatch.setattr(listing, "MAX_DATA_BYTES", 20)
+    (home / "start.safetensors").write_text("weights")
+    workspace = opened(home, data=["images", "start.safetensors"])
+    with as_client(workspace, data={"name": "own", "path": "images"}, model_file="start.safetensors"):
+        Path("start.safetensors").write_text("trained")
+        assert Path("images/a/0.txt").samefile(home / "images/a/0.txt")
+    assert (home / "start.safetensors").read_text() == "weights"
+
+
+@pytest.mark.parametrize("values", [{"inputs": ["data"]}, {"copies_data": False}])
+def test_data_that_are_listed_as_inputs_or_belong_to_a_site_are_not_copied(home, values):
+    with as_client(opened(home, data=["data"], **values), data={"name": "own", "path": "data"}):
+        assert Path("data/rows.txt").samefile(home / "data/rows.txt")
+
+
+def test_a_large_input_that_is_a_link_to_a_file_is_a_real_file(home, monkeypatch):
+    monkeypatch.setattr(copies, "MAX_BYTES", 0)
+    (home / "data/words.txt").symlink_to("../../common/words.txt")
+    with as_client(opened(home, inputs=["data"])):
+        assert not Path("data/words.txt").is_symlink()
+        assert Path("data/words.txt").samefile(home.parent / "common/words.txt")
+
+
+def test_a_copy_lacks_a_run_whose_lock_is_gone_but_has_the_users_logs(home):
+    write_files(home, dict.fromkeys(["old/job.json", "old/aggregator/model", "notes/job.json", "notes/logs/a"], ""))
+    with as_client(opened(home)):
+        assert not Path("old").exists()
+        assert set(texts("notes")) == {"job.json", "logs/a"}
 
 
 def test_much_input_on_another_disk_is_not_copied(home, monkeypatch):
@@ -197,11 +247,8 @@ def test_a_file_that_was_half_copied_is_not_taken_for_the_clients(home):
         assert texts(".") == {"log.txt": "mine\n", "data/rows.txt": "rows", **IMAGES}
 
 
-@pytest.mark.parametrize("has_events", [False, True])
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_the_clients_of_a_host_have_their_own_files_and_those_of_the_import(home, monkeypatch, is_killed, has_events):
-    if not has_events:
-        monkeypatch.setattr(copies.Watcher, "used", lambda _: None)
+def test_the_clients_of_a_host_have_their_own_files_and_those_of_the_import(home, is_killed):
     workspace = opened(home, inputs=["images"])
     for number in (1, 2):
         with as_client(workspace, hosts=9):
@@ -357,13 +404,13 @@ def test_a_copy_that_the_user_has_deleted_after_a_kill_is_made_anew(home):
         assert texts(".") == before
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
-def test_a_host_looks_only_at_the_files_that_a_client_has_used(home):
-    with as_client(opened(home), hosts=2):
+def test_a_host_looks_at_no_file_of_an_input_after_a_turn(home):
+    with as_client(opened(home, inputs=["images"]), hosts=2):
         folders.switch_client(config_of(0))
         with Path("log.txt").open("r+b") as log, mmap.mmap(log.fileno(), 0) as content:
             content[:1] = b"l"
-            with mock.patch.object(copies, "_version", wraps=copies._version) as version:
-                folders.switch_client(config_of(1))
+        with mock.patch.object(copies, "_version", wraps=copies._version) as version:
+            folders.switch_client(config_of(1))
         assert Path("log.txt").read_text() == "mine\n"
-        assert {Path(call.args[0]).name for call in version.call_args_list} == {"project", "log.txt"}
+        files = {Path(call.args[0]).name for call in version.call_args_list if call.args[0].endswith(".txt")}
+        assert files == {"log.txt", "rows.txt"}

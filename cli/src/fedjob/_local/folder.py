@@ -32,6 +32,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._numerics.tensors import Block
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.job_folder import MANIFEST_FILE, FolderError, check_format
+from fedjob_protocol._user_code.listing import is_run
 from fedjob_protocol._user_code.old_runs import killed_folders
 from fedjob_protocol.aggregator_api import (
     FAILURE_LOG_NAME,
@@ -110,13 +111,18 @@ class RunFolder:
             The lock. The operating system releases it when this process ends.
 
         Raises:
-            FedjobError: If it has another format, another process holds the lock, or the operating system refuses.
+            FedjobError: If it has another format or the user's files under a run's names, if another process holds
+                the lock, or if the operating system refuses.
         """
         lock = FileLock(self.path / "lock")
         with file_errors(self.path, exit_code=EXIT_USAGE), ExitStack() as on_error:
             self.check_format()
             if not (self.path / "lock").exists():  # taking the lock would create it
                 check()
+            taken = [path.name for path in self._own_paths() if path.name != "lock"]
+            if taken and not is_run(self.path) and not self.job_file.exists():
+                problem = f"{self.path / min(taken)} exists, and a run in {self.path} could change or delete it"
+                raise UsageError(f"{problem}; use {option('--dir')} for another folder")
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)  # models may reveal their training data
             try:
                 lock.acquire(timeout=LOCK_SECONDS)
@@ -193,7 +199,7 @@ class RunFolder:
         Raises:
             FedjobError: If there is no run, or the job is running.
         """
-        if not self.job_file.is_file():
+        if not self.job_file.is_file() or not is_run(self.path):  # a manifest may be called job.json
             raise UsageError(f"{self.path} has no run")
         if self.is_running():
             raise FedjobError(f"{self.path}: the job is running; stop it first: fedjob stop {self.path}")
@@ -205,8 +211,7 @@ class RunFolder:
             FedjobError: As `check_deletable`, or if the operating system refuses.
         """
         self.check_deletable()
-        paths = [path for path in self.path.iterdir() if _RUN_FILES.fullmatch(path.name)]
-        paths += killed_folders(self.path)
+        paths = self._own_paths() + killed_folders(self.path)
         is_flower_run = any(self.path.glob("flower/stage-[0-9]*"))
         if is_flower_run:  # a Flower app may run several jobs, called stages
             paths.append(self.path / "flower")
@@ -219,6 +224,9 @@ class RunFolder:
                     path.unlink()
             if not any(self.path.iterdir()) and not self.path.is_symlink():
                 self.path.rmdir()
+
+    def _own_paths(self) -> list[Path]:
+        return [path for path in self.path.glob("*") if _RUN_FILES.fullmatch(path.name)]
 
     def load(self) -> FederatedJob:
         """Read the job.

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob_protocol._user_code.listing import MAX_BYTES, Entry
-from fedjob_protocol._user_code.watcher import Watcher
 
 _COMPILED: Final = "__pycache__"
 _COPIED: Final = 0
@@ -65,9 +64,11 @@ class Copy:
         self.end_turns()
         self._partial.unlink(missing_ok=True)
         record = self._read()
-        removed, folders, pending = record["removed"], record["folders"], record["pending"]
+        folders = record["folders"]
         if not folders:
             return
+        removed = record["removed"]
+        pending = record["pending"]
         files = record["files"] if self.folder.is_dir() else {}  # the user may have deleted the whole copy
         for name, version in files.items():
             present = _version(self.at(name))
@@ -136,7 +137,8 @@ class Copy:
         return is_plain
 
     def _put(self, name: str, *, is_input: bool) -> list[int] | None:
-        source, target = os.path.normpath(f"{self.home}{os.sep}{name}"), self.at(name)
+        source = os.path.normpath(f"{self.home}{os.sep}{name}")
+        target = self.at(name)
         if is_input and (version := _hard_link(source, target)):
             return version
         try:
@@ -180,8 +182,8 @@ class Copy:
 class Turns:
     """Keeps the files of a host's clients apart, although they share one copy and so one ``__file__``.
 
-    After a client's turn, its files move to a folder of its own, and they come back for its next turn. Where the
-    system does not tell which files were used, each turn costs a look at each folder and each copied file but code.
+    After a client's turn, its files move to a folder of its own, and they come back for its next turn. Each turn
+    costs a look at each folder, and at each copied file but code.
     """
 
     def __init__(self, copy: Copy, known: dict[str, Any], client: str) -> None:
@@ -190,9 +192,9 @@ class Turns:
         self._children: dict[str, list[str]] = known["folders"]
         self._files: dict[str, list[int] | None] = known["files"]
         self._folders = {self._copy.at(name): name for name in self._children}
-        self._names = {self._copy.at(name): name for name in self._files}
+        """Each folder comes before its content."""
+        self._paths = {name: self._copy.at(name) for name in self._files}
         self._versions: dict[str, list[int] | None] = {}
-        self._watcher = Watcher()
         copied = (name for name, version in self._files.items() if version and version[2] == _COPIED)
         self._watched = [name for name in copied if not name.endswith(".py")]
 
@@ -200,17 +202,12 @@ class Turns:
         """Put away the files of the present client, and bring those of the next."""
         if client == self._client:
             return
-        used = self._watcher.used()
-        if used and not self._folders.keys().isdisjoint(used):  # a folder has moved with all its content
-            used = None
-        candidates = self._folders.keys() if used is None else self._folders.keys() & map(os.path.dirname, used)
-        folders = [path for path in sorted(candidates) if _version(path) != self._versions.get(path, [])]
+        folders = [path for path in self._folders if _version(path) != self._versions.get(path, [])]
         if self._client:
-            self._put_away(folders, used)
+            self._put_away(folders)
         for path in folders:
             os.utime(path, (10**9, 10**9))  # an old time shows even a change in the next instant
             self._versions[path] = _version(path)
-            self._watcher.watch(path)
         self._client = client or ""
         self._copy.note_turn(self._client)
         if client and os.path.isdir(own := f"{self._copy.root.parent}{os.sep}{client}"):
@@ -221,9 +218,9 @@ class Turns:
         self.give(None)
         return set(filter(Path.is_file, self._copy.root.with_name(client).rglob("*")))
 
-    def _put_away(self, folders: Sequence[str], used: set[str] | None) -> None:
-        """Move the client's files to its folder, and restore ours. Only the ``used`` paths count, if they are known."""
-        suspects = set(self._watched) if used is None else {self._names.get(path, "") for path in used}
+    def _put_away(self, folders: Sequence[str]) -> None:
+        """Move the client's files to its folder, and restore ours. ``folders`` are those whose entries have changed."""
+        suspects = set(self._watched)
         for path in folders:
             folder = self._folders[path]
             if os.path.islink(path) or os.path.isfile(path):  # a link may lead to the user's files
@@ -231,11 +228,10 @@ class Turns:
             os.makedirs(path, exist_ok=True)
             for child in set(os.listdir(path)).difference(self._children[folder], [_COMPILED]):
                 self._keep(os.path.join(folder, child))
-            if used is None:
-                suspects.update(os.path.normpath(os.path.join(folder, child)) for child in self._children[folder])
+            suspects.update(os.path.normpath(os.path.join(folder, child)) for child in self._children[folder])
         for name in suspects:
             version = self._files.get(name)
-            if version and not _is_same(version, present := _version(self._copy.at(name))):
+            if version and not _is_same(version, present := _version(self._paths[name])):
                 if present:
                     self._keep(name)
                 self._files[name] = self._copy.restore(name, version)
@@ -259,9 +255,9 @@ def merge(source: str, target: str) -> None:
 def _hard_link(source: str, target: str) -> list[int] | None:
     """Link an input if that is possible, and return its version. Only a hard link is a real file to every program."""
     with suppress(OSError):
-        status = os.lstat(source)
-        if not stat.S_ISLNK(status.st_mode):
-            os.link(source, target)
+        status = os.stat(source)
+        if stat.S_ISREG(status.st_mode):
+            os.link(os.path.realpath(source) if os.path.islink(source) else source, target)
             return [status.st_size, status.st_mtime_ns, status.st_ino]
     return None
 

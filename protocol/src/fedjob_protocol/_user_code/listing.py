@@ -21,6 +21,16 @@ COPIES_FOLDER: Final = "client-files"
 MAX_FILES: Final = 20_000
 MAX_BYTES: Final = 300_000_000
 """Both leave room for the largest commit that `git_tree` accepts."""
+MAX_DATA_FILES: Final = 1_000
+MAX_DATA_BYTES: Final = 100_000_000
+"""A process's own data are copied up to these limits, and linked beyond them."""
+_RUN_MARKERS: Final = (
+    ("lock", "job.json"),
+    ("lock", "logs"),
+    ("lock", "aggregator"),
+    ("aggregator", "job.json"),  # Windows deletes a lock when it is released
+    ("aggregator", "logs", "run"),
+)
 PRIVATE_MARKERS: Final = ("serve/lock", "party.key", "_federation/site.json", "_used_rows.sqlite", "_fingerprints")
 """Files by which the folder of a hub and the state folder of a site are known."""
 _TOOLS: Final = frozenset(
@@ -49,6 +59,11 @@ class Entry(NamedTuple):
 def is_environment(path: str | Path) -> bool:
     """Return whether a path is a Python environment, or the folder of Git or another tool."""
     return os.path.basename(path) in _TOOLS or _has(path, "pyvenv.cfg", "conda-meta")
+
+
+def is_run(folder: str | Path) -> bool:
+    """Return whether a folder is that of a run or a server. The user may have a file with any one of their names."""
+    return any(all(_has(folder, name) for name in names) for names in _RUN_MARKERS)
 
 
 def matches(home: Path, patterns: Iterable[str]) -> list[str]:
@@ -81,13 +96,16 @@ def names_of(home: Path, paths: Iterable[str], within: Sequence[Path] | None = N
     return sorted(names)
 
 
-def listing(home: Path, *, code: Sequence[str], inputs: Sequence[str], left_out: Sequence[str]) -> list[Entry]:
+def listing(
+    home: Path, *, code: Sequence[str], inputs: Sequence[str], own_data: Sequence[str], left_out: Sequence[str]
+) -> list[Entry]:
     """Return the entries of a copy, each folder before its content.
 
     Args:
         home: The resolved home.
         code: The names of further folders to copy.
-        inputs: The names of what is only read.
+        inputs: The names of what does not count for the limits, and is linked.
+        own_data: Those of the inputs that the code may write into. They are copied if they are small.
         left_out: The names of what is missing from the copy, unless it is an input.
 
     Raises:
@@ -99,9 +117,22 @@ def listing(home: Path, *, code: Sequence[str], inputs: Sequence[str], left_out:
     entries = list(islice(copied, 10 * MAX_FILES))  # these suffice to name the large folders
     _check_size(home, entries)
     others = {*inputs, *folders}
-    linked = [entry for name in inputs for entry in _tree(home, name, others, is_input=True)]
+    small = _small(home, own_data, others)
+    linked = [entry for name in inputs for entry in _tree(home, name, others, is_input=name not in small)]
     links = tuple(f"{entry.name}{os.sep}" for entry in linked if entry.is_link)  # a link brings all that is below it
     return entries + [entry for entry in linked if not entry.name.startswith(links)]
+
+
+def _small(home: Path, names: Sequence[str], skipped: set[str]) -> list[str]:
+    """Return names whose files are together within the limits for data."""
+    small = []
+    sizes: list[int] = []
+    for name in names:
+        together = sizes + [entry.size for entry in islice(_tree(home, name, skipped), MAX_DATA_FILES + 1)]
+        if len(together) <= MAX_DATA_FILES and sum(together) <= MAX_DATA_BYTES:
+            small.append(name)
+            sizes = together
+    return small
 
 
 def _tree(
@@ -136,7 +167,7 @@ def _is_left_out(folder: str) -> bool:
     """Return whether a folder is an environment, or that of a run, a server, a hub, a site's state or a trial."""
     if is_environment(folder) or os.path.basename(folder).startswith((COPIES_FOLDER, WORK_PREFIX)):
         return True
-    return _has(folder, *PRIVATE_MARKERS) or (_has(folder, "job.json", "logs") and _has(folder, "lock"))
+    return _has(folder, *PRIVATE_MARKERS) or is_run(folder)
 
 
 def _has(folder: str | Path, *names: str) -> bool:

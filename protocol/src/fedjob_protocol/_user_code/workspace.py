@@ -37,6 +37,8 @@ class Workspace:
     """The paths and patterns of ``spec.inputs``."""
     data: Sequence[str] = ()
     """The paths of all data that the job declares."""
+    copies_data: bool = True
+    """False at a site, which keeps no second copy of its patients' data."""
     root: str = ""
     """The folder of the copies."""
     place: str = ""
@@ -57,10 +59,12 @@ class Workspace:
         code = self._code()
         # With a data path of ".", the code is among the data.
         linked = [name for name in self._names(data) if name not in (os.curdir, *code)]
-        inputs = sorted({*linked, *self._names(matches(home, self.inputs))})
+        only_read = self._names(matches(home, self.inputs))
+        inputs = sorted({*linked, *only_read})
+        own_data = [name for name in linked if self.copies_data and name not in only_read]
         run = Path(self.root).parent  # it may be the home itself
         of_run = [str(path) for name in ("aggregator*", "clients", "logs") for path in run.glob(name) if self.root]
-        return listing(home, code=code, inputs=inputs, left_out=self._names([*self.data, *of_run]))
+        return listing(home, code=code, inputs=inputs, own_data=own_data, left_out=self._names([*self.data, *of_run]))
 
     def enter(self, name: str, data: Sequence[str]) -> Copy:
         """Work in this process's copy from now on; raise `OSError`. A replacement finds it as it was left."""

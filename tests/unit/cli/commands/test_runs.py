@@ -85,6 +85,7 @@ def test_a_manifest_is_checked_and_a_run_deleted_with_one_document(runs):
     assert done.exit_code == 2
     assert json.loads(done.stdout) == {"problems": [{"path": "spec.rounds", "message": "0 is less than 1"}]}
     assert done.stderr == "spec.rounds: 0 is less than 1\n"
+    (runs / "b" / "aggregator").mkdir(exist_ok=True)
     assert json.loads(fedjob("delete", "runs/b", "--yes", "-o", "json")) == {"deleted": "runs/b", "kept": []}
 
 

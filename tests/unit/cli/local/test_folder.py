@@ -61,3 +61,35 @@ def test_fedjob_resume_is_suggested_only_for_a_run_with_a_record_of_its_options(
     folder.options_file.touch()
     with pytest.raises(FedjobError, match="already has a run; continue it with `fedjob resume "):
         choose("a", folder.path, resume=False)
+
+
+@pytest.mark.parametrize("name", ["run/train.sh", "logs/alone.log", "clients/north.py", "aggregator/own.py"])
+def test_a_folder_with_the_users_files_under_a_runs_names_is_refused_and_unchanged(name):
+    file = Path("project", name)
+    file.parent.mkdir(parents=True)
+    file.write_text("mine")
+
+    with pytest.raises(FedjobError, match=f"{file.parent.name} exists, .* for another folder"):
+        RunFolder(Path("project")).prepare()
+
+    assert sorted(Path("project").rglob("*")) == [file.parent, file]
+
+
+def test_a_folder_with_other_files_takes_a_run_also_after_its_lock_is_gone():
+    Path("train.py").touch()
+    RunFolder(Path()).prepare().release()
+    Path("lock").unlink(missing_ok=True)  # as on Windows
+
+    RunFolder(Path()).prepare().release()
+
+    assert Path("train.py").exists()
+
+
+def test_a_folder_with_a_manifest_called_job_json_is_not_deleted():
+    Path("project/clients").mkdir(parents=True)
+    Path("project/job.json").write_text('{"kind": "FederatedJob"}')
+
+    with pytest.raises(FedjobError, match="has no run"):
+        RunFolder(Path("project")).delete()
+
+    assert Path("project/clients").exists()

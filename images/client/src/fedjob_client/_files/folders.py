@@ -68,7 +68,7 @@ def site_workspace(site: SitePolicy) -> Workspace:
     """Return the workspace of a job that runs the site's own code, which is the agent's working folder."""
     paths = [path for data in site.data.values() for path in (data.path, *map(dict(data).get, TEST_PATHS))]
     data = [path for path in paths if path and isinstance(path, str)]
-    return Workspace(home=str(Path.cwd()), inputs=site.inputs, data=data)
+    return Workspace(home=str(Path.cwd()), inputs=site.inputs, data=data, copies_data=False)
 
 
 @contextmanager

@@ -65,9 +65,9 @@ class PretrainedTrainer(TorchTrainer, ABC):
         self._lora = settings.lora
         self._rate_factor = 1.0
         if settings.adapt_rate:
-            name, parameters = context.model.name, context.model.parameters
-            rate = learning_rate(name, parameters, base)
-            self._rate_factor = rate / training_defaults(name, parameters, None)["learning_rate"]
+            model = context.model
+            rate = learning_rate(model.name, model.parameters, base)
+            self._rate_factor = rate / training_defaults(model.name, model.parameters, None)["learning_rate"]
             _log.info("adaptRate multiplies the learning rate by %g", self._rate_factor)
         self._base_type = settings.lora.base_type if settings.lora else None
         self._check_data()
