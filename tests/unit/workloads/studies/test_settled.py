@@ -174,3 +174,22 @@ def test_few_clusters_are_judged_by_t_and_f(model):
     assert {effect.degrees_of_freedom for effect in effects(result).values()} == {7}
     (test,) = result.regression.tests
     assert (test.method, test.p) == ("F", pytest.approx(stats.f.sf(test.statistic, 2, 7)))
+
+
+@pytest.mark.parametrize(
+    ("formula", "propensity", "is_refused"),
+    [
+        ("level ~ treated * older", "treated ~ dose + older", True),
+        ("level ~ treated * older", "treated ~ dose * older", False),
+        ("level ~ treated * older + dose", "treated ~ dose + older", False),
+        ("level ~ treated + older", "treated ~ dose + older", False),
+    ],
+)
+def test_weighted_subgroups_need_their_confounders_balanced_or_adjusted(formula, propensity, is_refused):
+    table = check_ups().drop(columns="patient_id")
+    table["treated"], table["older"] = np.random.default_rng(3).integers(0, 2, (2, len(table)))
+    if is_refused:
+        with pytest.raises(AlgorithmError, match="balance dose over all rows, but not within the subgroups of older"):
+            studied(table, formula, propensity=propensity)
+    else:
+        assert studied(table, formula, propensity=propensity).regression.coefficients
