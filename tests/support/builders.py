@@ -252,15 +252,15 @@ def learned(observed: Observed, action: Action, answer: Any) -> Observed:
     return replace(observed, replies=observations.look(()).replies)
 
 
-def with_evaluation(observed: Observed, asked: PodView, view: EvaluationView) -> Observed:
-    """Return the observations with a pod's answer to an evaluation with the default batch size."""
+def with_evaluation(observed: Observed, asked: PodView, view: EvaluationView, *, is_running: bool = False) -> Observed:
+    """Return the observations with a pod's answer to an evaluation with the default batch size, or without one yet."""
     origin = ModelOrigin(**dict(view.base), model_url="http://aggregator")
     task = StepTask(job_uid=UID, purpose=Purpose.EVALUATION, round=origin.round, clients=(asked.index,), origin=origin)
     failure = ClientAnswer(reason=view.reason, message=view.message and view.message[:MAX_MESSAGE])
-    answer = {EvaluationState.DONE: ClientAnswer(value=view), EvaluationState.FAILED: failure}.get(view.state)
-    answers = {asked.index: answer} if answer else {}
+    answer = ClientAnswer(value=view) if view.state is EvaluationState.DONE else failure
+    answers = {} if is_running else {asked.index: answer}
     reply = StepView(
-        purpose=task.purpose, round=task.round, state="Reported" if answer else "Training", answers=answers
+        purpose=task.purpose, round=task.round, state="Reported" if answers else "Training", answers=answers
     )
     return learned(observed, AskClients(pod=asked, task=task), reply)
 
@@ -463,9 +463,9 @@ class SeenBuilder:
         base = ModelReference(round=round_number, digest=chain_digest(round_number))
         return self.evaluated_by(pod(PodRole.EVALUATOR), EvaluationView(base=base, state=state, **fields))
 
-    def evaluated_by(self, asked: PodView, view: EvaluationView) -> Self:
+    def evaluated_by(self, asked: PodView, view: EvaluationView, *, is_running: bool = False) -> Self:
         """Add the evaluation by a pod."""
-        return self.with_observed(replies=with_evaluation(self.observed, asked, view).replies)
+        return self.with_observed(replies=with_evaluation(self.observed, asked, view, is_running=is_running).replies)
 
     def answered(self, action: Action, answer: Any) -> Self:
         """Add the answer of a client or a party."""

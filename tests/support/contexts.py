@@ -239,7 +239,7 @@ class RandomContext:
             seen = replace(seen, replicas=dict.fromkeys(aggregators, answers))
         evaluations = {index: self._evaluation(view) for index in range(5) if self._maybe(0.6)}
         for index, evaluation in evaluations.items():
-            seen = with_evaluation(seen, pod(PodRole.CLIENT, index), evaluation)
+            seen = with_evaluation(seen, pod(PodRole.CLIENT, index), evaluation, is_running=self._maybe(0.3))
         seen = replace(seen, origin=self._origin(), model_servers=self._servers())
         seen = with_evaluation(seen, pod(PodRole.EVALUATOR), self._evaluation(view)) if self._maybe(0.6) else seen
         return self._with_members(seen) if self._maybe(0.8) else seen

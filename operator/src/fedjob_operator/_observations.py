@@ -39,7 +39,7 @@ from fedjob_protocol._federation.admin_api import FederationView, JobView
 from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import Counts
 from fedjob_protocol._messages.party_api import PartyView, RosterTask
-from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol._steps.api import StepView
 from fedjob_protocol.aggregator_api import (
     AggregatorState,
     CheckpointInfo,
@@ -313,7 +313,7 @@ def _round_of(action: Action) -> int | None:
     if isinstance(action, actions.AskParty):
         return action.sum.round
     if isinstance(action, actions.AskClients):
-        return action.task.round if isinstance(action.task, StepTask) else None
+        return action.task.round
     return action.round if isinstance(action, (*_ROUND_CALLS, actions.StartTask)) else None
 
 

@@ -56,7 +56,7 @@ TERMINATION_LOG_VARIABLE = "FEDJOB_TERMINATION_LOG"
 POD_IPS_VARIABLE: Final = "FEDJOB_POD_IPS"
 """Environment variable with the addresses of this pod. If one is IPv6, listening on 0.0.0.0 includes IPv6.
 
-The operator cannot simply pass ``::`` as the address, since older programs would fail on a node without IPv6.
+The operator cannot simply pass ``::`` as the address, since a node may lack IPv6.
 """
 CLAIM_FOLDER: Final = "/fedjob-data"
 """Mount path of ``data.claimName`` in a pod."""

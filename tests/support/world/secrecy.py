@@ -10,7 +10,7 @@ import numpy as np
 
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol._codes import routes
-from fedjob_protocol._messages.party_api import PartyView, ReadyWithReports, RevealTask
+from fedjob_protocol._messages.party_api import PartyView, ReadyReport, RevealTask
 from fedjob_protocol._privacy.masked_arrays import masked_blocks
 from fedjob_protocol._privacy.masks import removal, with_wide_masks
 from fedjob_protocol._privacy.secure_api import Purpose, SumName
@@ -56,7 +56,7 @@ class Secrecy:
             case ["0", "updates", _] | [_, "failures", _]:
                 pass
             case [_, "ready", _]:
-                reports = ReadyWithReports.model_validate_json(request.body).reports.values()
+                reports = ReadyReport.model_validate_json(request.body).reports.values()
                 require(not any(each.metrics or each.epochs for each in reports), "plain metrics leave a party")
             case [number, "masked", party]:
                 attempt = int(request.headers[routes.ATTEMPT_HEADER])

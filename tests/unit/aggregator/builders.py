@@ -23,7 +23,8 @@ from fedjob_aggregator._rounds.machine import (
     step,
 )
 from fedjob_aggregator._rounds.views import make_record
-from fedjob_protocol._privacy.secure_api import Ready, ReadyReport
+from fedjob_protocol._messages.party_api import ReadyReport
+from fedjob_protocol._privacy.secure_api import Ready
 from fedjob_protocol.aggregator_api import (
     CheckpointInfo,
     Contribution,

@@ -142,11 +142,7 @@ class Director:
         return None
 
     def _finished_evaluations(self, number: int) -> dict[int, EvaluationView]:
-        return {
-            index: view
-            for index, view in self._seen.client_evaluations.items()
-            if view.base.round == number and view.state is not EvaluationState.RUNNING
-        }
+        return {index: view for index, view in self._seen.client_evaluations.items() if view.base.round == number}
 
     def _change_direction(self, **fields: Any) -> None:
         self._direction = replace(self._direction, **fields)

@@ -8,7 +8,7 @@ classes, from `SurveyedClient` on, only count examples, and are not part of the 
 """
 
 from enum import StrEnum
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -18,7 +18,6 @@ from fedjob_protocol._privacy.settings import MAX_PARTIES
 from fedjob_protocol._records.local_baseline import Baseline
 from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._tables.csv_columns import CsvColumns, Names
-from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, LabelCounts, ModelReference
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.training import TrainingConfig
@@ -65,59 +64,13 @@ class ModelOrigin(Message):
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
 
 
-class ModelTask(Message):
-    """A task that starts from a committed model."""
-
-    job_uid: Name
-    base: ModelReference
-    model_url: Url
-    max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
-    columns: Names | None = Field(default=None, exclude_if=is_absent)
-    """For ``csv``: the order of the model's features, as hashes of their names."""
-
-    @property
-    def origin(self) -> ModelOrigin:
-        """Location of the committed model."""
-        return ModelOrigin(
-            round=self.base.round,
-            digest=self.base.digest,
-            model_url=self.model_url,
-            max_model_bytes=self.max_model_bytes,
-        )
-
-
-class TrainTask(ModelTask):
-    """The training of one client. Work identity: (job uid, round, base digest, config)."""
+class TrainTask(Message):
+    """One client's part of the `StepTask` of a round, with its own seed in the config."""
 
     config: TrainingConfig
-    destination: Destination
+    columns: Names | None = None
     must_read: tuple[Name, ...] = ()
     best_round: RoundNumber | None = None
-    """Both as in `StepTask`."""
-
-    @property
-    def settings(self) -> object:
-        """All that the update depends on besides job, round and model."""
-        return self.config
-
-
-class InitTask(Message):
-    """Create the initial model, or fetch an existing one, and upload it as round 0."""
-
-    job_uid: Name
-    seed: int = Field(ge=0, le=2**63 - 1)
-    destination: Destination
-    origin: ModelOrigin | None = None
-    """The existing model, if the job starts with one."""
-    columns: Names | None = Field(default=None, exclude_if=is_absent)
-    """For ``csv``: the order of the model's features, as hashes of their names."""
-    preparation: Preparation | None = Field(default=None, exclude_if=is_absent)
-    """The result of the survey of tables, to store with the model."""
-
-    @property
-    def settings(self) -> object:
-        """All that the initial model depends on besides job and origin."""
-        return self.seed, self.preparation
 
 
 class Dismissal(Message):
@@ -144,35 +97,9 @@ class TaskState(StrEnum):
     FAILED = "Failed"
 
 
-class TaskView(Answer):
-    """The state of a client's task of a round."""
-
-    round: RoundNumber
-    state: TaskState
-    term: int
-    attempt: int
-    epoch: int = 0
-    epochs: int = 0
-    metrics: dict[Line, float] = Field(default_factory=dict)
-    reason: Line | None = None
-    message: Line | None = None
-    trainings: int = 0
-    """Number of clients that this process has trained for this work identity."""
-    transfers_repeated: int = 0
-    """Number of repeated downloads of the model and uploads of the update."""
-
-
-class EvaluateTask(ModelTask):
-    """Evaluate a committed model. Identity: (job uid, base)."""
-
-    batch_size: int = Field(default=32, ge=1, le=10_000_000)
-    parameters: dict[str, Any] = Field(default_factory=dict)
-
-
 class EvaluationState(StrEnum):
-    """Progress of an evaluation."""
+    """The outcome of an evaluation."""
 
-    RUNNING = "Running"
     DONE = "Done"
     FAILED = "Failed"
 

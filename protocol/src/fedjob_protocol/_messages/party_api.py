@@ -9,15 +9,19 @@ from typing import Annotated
 from pydantic import Field
 
 from fedjob_protocol._messages.client_api import Destination
-from fedjob_protocol._privacy.secure_api import Bytes32, Ready, ReadyReport, Roster, SumName
+from fedjob_protocol._privacy.secure_api import Bytes32, Ready, Roster, SumName
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_protocol.aggregator_api import MAX_PARTICIPANTS, TrainingReport
 from fedjob_protocol.wire import Answer, ClientIndex, Line, Message, Name, Sha256Digest, ShortText
 
 
-class ReadyWithReports(ReadyReport):
+class ReadyReport(Message):
     """Body of ``PUT /v1/rounds/{r}/ready/{party}``."""
 
+    job_uid: Name
+    term: int = Field(ge=1)
+    boot_id: Name
+    ready: Ready
     reports: dict[ClientIndex, TrainingReport] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """The training report of each client, for the record of the round."""
 

@@ -31,7 +31,7 @@ TLS_AUTHORITY_VARIABLE: Final = "FEDJOB_TLS_AUTHORITY"
 TLS_POD_VARIABLE: Final = "FEDJOB_TLS_POD"
 """Environment variable with the key and the certificate with which a pod serves."""
 REQUIRE_TLS_OPTION: Final = "--require-tls"
-"""The option of programs with TLS. An older one, which would ignore the variables, refuses it and does not start."""
+"""The option of programs with TLS. Without the variables, such a program does not start."""
 
 AGGREGATOR: Final = "aggregator"
 """Role of aggregators, and holder of the credential that a standby presents to its leader."""

@@ -106,15 +106,6 @@ Roster: TypeAlias = Annotated[tuple[Ready, ...], Field(min_length=1, max_length=
 """The parties of one attempt, by index."""
 
 
-class ReadyReport(Message):
-    """Body of ``PUT /v1/rounds/{r}/ready/{party}``."""
-
-    job_uid: Name
-    term: int = Field(ge=1)
-    boot_id: Name
-    ready: Ready
-
-
 class Seeds(Message):
     """Body of ``PUT /v1/rounds/{r}/seeds``: remove the self masks, and commit. Idempotent."""
 

@@ -104,7 +104,7 @@ class Evaluation(Statistic[EvaluationSettings, PooledMetrics]):
 
     @override
     def contribute(self, state: EvaluationInquiry, site: StatisticSite) -> Mapping[str, Any]:
-        view = site.evaluate(state.question.batch_size, state.question.parameters)
+        view = site.evaluate()
         if not state.is_masked:
             return {self.answer_channel: view}
         if view.examples is None:

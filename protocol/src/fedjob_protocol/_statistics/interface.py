@@ -101,7 +101,7 @@ class StatisticSite(Protocol):
     def check_metrics(self) -> None:
         """Raise an exception if its privacy budget does not allow exact metrics."""
 
-    def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+    def evaluate(self) -> EvaluationView:
         """Evaluate the step's model on its held-out examples."""
 
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, Self
 
 from pydantic import Field, ValidationInfo, field_validator, model_validator
 
-from fedjob_protocol._messages.client_api import Destination, ModelOrigin, TaskView
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin, TaskState, TrainTask
 from fedjob_protocol._messages.host_api import Clients
 from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._messages.query_api import QueryPlan
@@ -60,9 +60,9 @@ class StepTask(Message):
     """The round of the best model so far, if clients have models of their own. They keep theirs of that round."""
     states: dict[ClientIndex, StateMark] = Field(default={}, max_length=MAX_PARTICIPANTS)
     """For an evaluation: the state that each of the clients must still have."""
-    guests: dict[ClientIndex, int | None] | None = Field(
-        default=None, max_length=MAX_PARTICIPANTS, exclude_if=is_absent
-    )
+    is_extra: bool = False
+    """For an evaluation: it is due only since its round is the last. A longer job lacks it, so it leaves no state."""
+    guests: dict[ClientIndex, int | None] | None = Field(default=None, max_length=MAX_PARTICIPANTS)
     """Set if the hosts of a group share the round: the clients of other hosts, each with the number of examples that it
     has there. A further request in the same attempt may then add clients."""
     seed: Seed = 0
@@ -160,16 +160,11 @@ class StepTask(Message):
             return False
         return (ours.term, ours.attempt, ours.boot_id) == (theirs.term, theirs.attempt, theirs.boot_id)
 
-    @property
-    def model_url(self) -> str | None:
-        """The address of the origin."""
-        return self.origin.model_url if self.origin else None
-
-    def about_model(self) -> dict[str, Any]:
-        """Return the fields of the `fedjob_protocol._messages.client_api.ModelTask` of a step with a `base`."""
-        assert self.origin is not None
-        place = {"model_url": self.origin.model_url, "max_model_bytes": self.origin.max_model_bytes}
-        return {"job_uid": self.job_uid, "base": self.base, "columns": self.columns, **place}
+    def training_of(self, client: int) -> TrainTask:
+        """Return a client's part of a round after round 0."""
+        assert self.config is not None
+        config = self.config.model_copy(update={"seed": self.seeds[client]})
+        return TrainTask(config=config, columns=self.columns, must_read=self.must_read, best_round=self.best_round)
 
     @property
     def inquiry(self) -> Inquiry[Any, Any]:
@@ -208,12 +203,23 @@ class ClientAnswer(Answer):
     message: ShortText | None = None
 
 
-class StepView(TaskView):
+class StepView(Answer):
     """Answer of ``POST /v1/steps``."""
 
-    purpose: Purpose = Purpose.UPDATE
+    round: RoundNumber
+    state: TaskState
     term: int = 0
     attempt: int = 0
+    epoch: int = 0
+    epochs: int = 0
+    metrics: dict[Line, float] = Field(default_factory=dict)
+    reason: Line | None = None
+    message: Line | None = None
+    trainings: int = 0
+    """Number of clients that this process has trained for this work identity."""
+    transfers_repeated: int = 0
+    """Number of repeated downloads of the model and uploads of the update."""
+    purpose: Purpose = Purpose.UPDATE
     answers: dict[ClientIndex, ClientAnswer] = Field(default={})
     """The answers to a statistic from the clients that are done so far; under masks, only from those that failed."""
     party: PartyView | None = None

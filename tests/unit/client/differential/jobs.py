@@ -22,7 +22,7 @@ from tests.unit.client.builders import a_config
 
 URL = "http://127.0.0.1:1/unused"
 DIGEST = "sha256:" + "0" * 64
-MODEL_TASK = {"jobUid": "job-1", "base": {"round": 0, "digest": DIGEST}, "modelUrl": URL}
+ORIGIN = {"round": 0, "digest": DIGEST, "modelUrl": URL}
 DESTINATION = {"term": 1, "attempt": 1, "bootId": "boot", "uploadUrl": URL, "failureUrl": URL, "deadlineSeconds": 9}
 
 
@@ -63,9 +63,7 @@ def base_of(job: Loaded) -> LoadedModel:
 
 
 def train_once(job: Loaded, base: LoadedModel | None = None, **training: Any) -> EncodedUpdate:
-    task = TrainTask.model_validate(
-        MODEL_TASK | {"config": training, "destination": DESTINATION, "mustRead": TRAINING_FIELDS}
-    )
+    task = TrainTask(config=training, must_read=TRAINING_FIELDS)
     return train_for(job, job.trainer, base or base_of(job), 1, task, TrainingProgress())
 
 

@@ -17,12 +17,12 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import RefusedError, SettingsError, public_message
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Update
-from fedjob_protocol._messages.client_api import EvaluateTask, InitTask
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from tests.unit.client.differential.jobs import (
     DESTINATION,
     DIGEST,
-    MODEL_TASK,
+    ORIGIN,
     a_site,
     base_of,
     joined,
@@ -88,7 +88,7 @@ def test_an_unsupported_job_is_refused_at_its_start_and_in_each_task(tmp_path, c
     with pytest.raises(UnsupportedError, match=words):
         train_once(job, LoadedModel(digest=DIGEST, round=0, params={}))
     with pytest.raises(UnsupportedError, match=words):
-        initial_for(job, job.trainer, None, InitTask(job_uid="job-1", seed=0, destination=DESTINATION))
+        initial_for(job, job.trainer, None, StepTask(job_uid="job-1", round=0, clients=(0,), destination=DESTINATION))
 
 
 @pytest.mark.parametrize(("value", "expected"), [("0.01", 0.01), ("1e30", 0.5), ("1e300", 0), ("nan", 0)])
@@ -144,7 +144,8 @@ def a_table_job(folder, allow=(), **entry):
 
 
 def evaluate(job, model, site):
-    return evaluation_of(job, site=site, model=model, task=EvaluateTask.model_validate(MODEL_TASK))
+    task = StepTask(job_uid="job-1", purpose="Evaluation", round=0, clients=(0,), origin=ORIGIN)
+    return evaluation_of(job, site=site, model=model, task=task)
 
 
 @pytest.mark.parametrize(
@@ -154,7 +155,7 @@ def test_a_model_of_a_table_cannot_ask_about_other_classes_or_columns(tmp_path, 
     job, model = a_table_job(tmp_path, allow=("ExactEvaluation",))
     assert train_once(job, model).examples == 40
     model = replace(model, preparation=model.preparation.model_copy(update=guess))
-    init = InitTask(job_uid="job-1", seed=0, destination=DESTINATION, preparation=model.preparation)
+    init = StepTask(job_uid="job-1", round=0, clients=(0,), destination=DESTINATION, preparation=model.preparation)
     for task in (
         lambda: train_once(job, model),
         lambda: evaluate(job, model, a_site(tmp_path)),

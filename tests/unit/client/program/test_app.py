@@ -22,8 +22,8 @@ from fedjob_client.settings import THREAD_VARIABLES, Settings, prepare_environme
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES, MAX_REPORT_BYTES
-from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.tensors import encode
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.config import Role
 from tests.unit.client.asgi import serving
@@ -237,8 +237,9 @@ def test_work_identity_depends_on_exactly_its_config():
     base = {"round": 1, "digest": f"sha256:{'0' * 64}"}
 
     def work(*, config, destination=destination, url="http://a/m"):
-        posted = TrainTask.model_validate(
-            {"jobUid": "j", "base": base, "config": config, "modelUrl": url, "destination": destination}
+        origin = base | {"modelUrl": url}
+        posted = StepTask(
+            job_uid="j", round=2, clients=(0,), origin=origin, config=config, seeds={0: 1}, destination=destination
         )
         return Task(round=2, posted=posted, deadline=0.0).work
 

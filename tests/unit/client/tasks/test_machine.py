@@ -14,8 +14,8 @@ from fedjob_client._tasks.machine import (
 )
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.client_api import Destination, InitTask, TaskState, TrainTask
-from fedjob_protocol.aggregator_api import ModelReference
+from fedjob_protocol._messages.client_api import Destination, ModelOrigin, TaskState
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.training import TrainingConfig
 
 
@@ -27,12 +27,12 @@ def a_target(term=1, attempt=1, boot="boot-1"):
 
 
 def a_post(number=5, target=None, *, seed=1, base="a", url="http://aggregator/model", deadline=100.0):
-    common = {"job_uid": "job", "destination": target or a_target()}
+    common = {"job_uid": "job", "round": number, "clients": (0,), "destination": target or a_target()}
     if number:
-        model = ModelReference(round=number - 1, digest=f"sha256:{base * 64}")
-        posted = TrainTask(base=model, config=TrainingConfig(seed=seed), model_url=url, **common)
+        model = ModelOrigin(round=number - 1, digest=f"sha256:{base * 64}", model_url=url)
+        posted = StepTask(origin=model, config=TrainingConfig(seed=seed), seeds={0: seed}, **common)
     else:
-        posted = InitTask(seed=seed, **common)
+        posted = StepTask(seed=seed, **common)
     return Task(round=number, posted=posted, deadline=deadline)
 
 
@@ -106,7 +106,7 @@ def test_a_new_destination_after_a_refusal_uploads_again_without_training(code):
 def test_a_new_destination_while_fetching_fetches_from_the_new_address():
     run = Run()(a_post())
     assert run(a_post(target=a_target(attempt=2), url="http://elsewhere/model")).begun is TaskState.FETCHING
-    assert run.task.posted.model_url == "http://elsewhere/model"
+    assert run.task.posted.origin.model_url == "http://elsewhere/model"
 
 
 def test_a_training_that_failed_is_repeated_in_a_new_attempt_and_only_then():

@@ -12,8 +12,9 @@ from fedjob_client._training.model_files import decoded
 from fedjob_client._training.training import TrainingProgress, initial, train
 from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Update
-from fedjob_protocol._messages.client_api import InitTask, TrainTask
+from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.tensors import encode
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.training import TrainingConfig
 
@@ -48,7 +49,7 @@ def upload(trainer, base=BASE):
 
 
 def first_model(trainer):
-    return initial(trainer, None, InitTask.model_construct(seed=0, preparation=None))
+    return initial(trainer, None, StepTask.model_construct(seed=0, preparation=None))
 
 
 @pytest.mark.parametrize("step", [upload, first_model])

@@ -35,12 +35,11 @@ from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from fedjob_protocol._messages.client_api import (
     Destination,
     Dismissal,
-    EvaluateTask,
     EvaluationState,
     EvaluationView,
+    ModelOrigin,
     TaskState,
     TrainingConfig,
-    TrainTask,
 )
 from fedjob_protocol._privacy.credentials import credential, pod_holder
 from fedjob_protocol._steps.api import StepTask, StepView
@@ -65,16 +64,15 @@ SPEC = RoundSpec(
     min_reports=1,
     deadline_seconds=60,
 )
-TRAIN = TrainTask(job_uid=UID, base=BASE, config=TrainingConfig(seed=1), model_url="http://a/m", destination=GOAL)
+ORIGIN = ModelOrigin(**dict(BASE), model_url="http://a/m")
 REPORT = FailureReport(job_uid=UID, term=1, attempt=1, boot_id="b", reason=Reason.CLIENT_LOST, message="gone")
 RESULT = EvaluationReport(job_uid=UID, term=1, digest=chain_digest(3), metrics={"accuracy": 0.5})
-QUESTION = EvaluateTask(job_uid=UID, base=BASE, model_url="http://a/m")
 ACCEPTED = StepView(round=3, state=TaskState.FETCHING, term=1, attempt=2)
 EVALUATED = EvaluationView(base=BASE, state=EvaluationState.DONE, metrics={"accuracy": 0.5})
-MEASURE = StepTask(job_uid=UID, purpose="Evaluation", round=BASE.round, clients=(0,), origin=QUESTION.origin)
+MEASURE = StepTask(job_uid=UID, purpose="Evaluation", round=BASE.round, clients=(0,), origin=ORIGIN)
 MEASURED = StepView(purpose="Evaluation", round=BASE.round, state="Reported", answers={0: {"value": EVALUATED}})
 STEP = StepTask(
-    job_uid=UID, round=3, clients=(0,), origin=TRAIN.origin, config=TRAIN.config, seeds={0: 1}, destination=GOAL
+    job_uid=UID, round=3, clients=(0,), origin=ORIGIN, config=TrainingConfig(seed=1), seeds={0: 1}, destination=GOAL
 )
 INFO = info(0)
 

@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from fedjob_protocol import aggregator_api, config
-from fedjob_protocol._messages.client_api import ClientInfo, Destination, TaskView, TrainingConfig, TrainTask
+from fedjob_protocol._messages.client_api import ClientInfo, Destination, ModelOrigin, TrainingConfig
 from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import (
     EvaluationReport,
     FailedClient,
     FailureReport,
-    ModelReference,
     RoundSpec,
 )
 from fedjob_protocol.config import ClientConfig, Termination
@@ -67,11 +67,13 @@ def test_names_are_camel_case_and_every_field_of_a_request_is_checked(model):
         seen().aggregator(committed=2).state,
         info(3),
         contribution(1),
-        TrainTask(
+        StepTask(
             job_uid="uid",
-            base=ModelReference(**BASE),
+            round=3,
+            clients=(0,),
+            origin=ModelOrigin(**BASE, model_url="http://a/v1/models/2"),
             config=TrainingConfig(seed=2**63 - 1, learning_rate=0.1),
-            model_url="http://a/v1/models/2",
+            seeds={0: 1},
             destination=Destination.model_validate(GOAL),
         ),
         EvaluationReport(job_uid="uid", term=1, digest=chain_digest(3), metrics={"loss": 1e-300}),
@@ -114,7 +116,7 @@ def test_invalid_numbers_are_rejected(value):
     with pytest.raises(ValidationError):
         EvaluationReport.model_validate_json(document.replace('"loss": 0', f'"loss": {value}'))
     with pytest.raises(ValidationError):
-        TaskView.model_validate_json(
+        StepView.model_validate_json(
             f'{{"round": 1, "state": "Training", "term": 1, "attempt": 1, "metrics": {{"a": {value}}}}}'
         )
 
@@ -155,6 +157,6 @@ def test_a_peers_text_cannot_control_a_terminal():
 )
 def test_any_document_is_read_or_refused(document):
     """Any input from a peer yields either a message or a ValidationError."""
-    for model in (RoundSpec, ClientInfo, TaskView, ClientConfig):
+    for model in (RoundSpec, ClientInfo, StepView, ClientConfig):
         with suppress(ValidationError):
             assert isinstance(model.model_validate(document), model)

@@ -46,7 +46,7 @@ from fedjob_protocol._http.application import (
 )
 from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER
 from fedjob_protocol._messages.partial_sums import MAX_ENTRY_BYTES, SUM_MEDIA_TYPE, SumReceipt
-from fedjob_protocol._messages.party_api import ReadyWithReports
+from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol._privacy.credentials import named_range
 from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE, Seeds
@@ -207,12 +207,12 @@ def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
     party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
     body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
 
-    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyWithReports, parameters=[ROUND, party]))
+    @router.put(routes.PARTY_READY_PATH, **described(Status, takes=ReadyReport, parameters=[ROUND, party]))
     async def report_ready(request: Request) -> Response:
         """Report that a party has its input for a secure sum. The same request again changes nothing."""
         opened = service.state.current
         num_reports = len(opened.participants) if opened else 0  # a host sends one for each of its clients
-        report = await read_message(request, ReadyWithReports, limit=MAX_READY_BYTES + num_reports * MAX_ENTRY_BYTES)
+        report = await read_message(request, ReadyReport, limit=MAX_READY_BYTES + num_reports * MAX_ENTRY_BYTES)
         if report.ready.party != client_of(request):
             raise Refusal(ErrorCode.FORBIDDEN, f"the report is that of party {report.ready.party}")
         await service.check_states(round_of(request), report)

@@ -21,8 +21,9 @@ from typing import TypeAlias
 from fedjob_aggregator._rounds.admission import Sender
 from fedjob_aggregator._rounds.state import Attempt
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._messages.query_api import Joining
-from fedjob_protocol._privacy.secure_api import ReadyReport, Roster, Seeds
+from fedjob_protocol._privacy.secure_api import Roster, Seeds
 from fedjob_protocol.aggregator_api import (
     Contribution,
     EvaluationReport,

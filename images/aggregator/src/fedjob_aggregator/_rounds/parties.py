@@ -45,17 +45,12 @@ class Parties:
 
 
 def announced(
-    ready: Ready,
-    participants: Mapping[int, Participant],
-    seconds: float,
-    reports: Mapping[int, TrainingReport] | None = None,
+    ready: Ready, participants: Mapping[int, Participant], seconds: float, reports: Mapping[int, TrainingReport]
 ) -> dict[int, Contribution]:
     """Return the records of a party's clients, before its input has arrived."""
     contributions = {}
     for client, examples in ready.examples.items():
-        training = {}
-        if reports and client in reports:
-            training = dict(reports[client])
+        training = dict(reports[client]) if client in reports else {}
         training["spending"] = ready.spending
         contributions[client] = Contribution(
             client=client,

@@ -37,7 +37,6 @@ from fedjob_aggregator._rounds.state import Attempt, State
 from fedjob_aggregator._rounds.transition import Step, continue_with, with_failed
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.party_api import ReadyWithReports
 from fedjob_protocol._privacy.settings import MAX_PARTIES
 from fedjob_protocol._records.round_states import RoundEvent, RoundState, advance
 from fedjob_protocol.aggregator_api import (
@@ -67,8 +66,7 @@ def offer_ready(state: State, event: OfferReady) -> Step:
         raise Refusal(ErrorCode.ALREADY_REPORTED, f"a client of party {ready.party} has reported or failed already")
     if not current.accepts or len(parties.ready) >= MAX_PARTIES:
         raise closed_refusal(current)
-    reports = report.reports if isinstance(report, ReadyWithReports) else None
-    contributions = announced(ready, current.participants, event.now - current.started, reports)
+    contributions = announced(ready, current.participants, event.now - current.started, report.reports)
     folded = {**current.folded, **contributions}  # counted as added already, so that the usual rules close the round
     parties = replace(parties, ready={**parties.ready, ready.party: ready})
     return close_if_due(state, replace(current, folded=folded, parties=parties))

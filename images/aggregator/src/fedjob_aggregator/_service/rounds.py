@@ -70,10 +70,10 @@ from fedjob_aggregator._writer import Writer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.partial_sums import SumReceipt
-from fedjob_protocol._messages.party_api import ReadyWithReports
+from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._privacy.credentials import reach_of
 from fedjob_protocol._privacy.identities import is_signed
-from fedjob_protocol._privacy.secure_api import ReadyReport, Seeds
+from fedjob_protocol._privacy.secure_api import Seeds
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol._runtime.concurrency import wait_while
 from fedjob_protocol._runtime.process import program_fields
@@ -405,7 +405,7 @@ class RoundService:
             raise Refusal(ErrorCode.BAD_REQUEST, f"the signature of party {report.ready.party} is not valid")
         self._apply(OfferReady(round=round_number, report=report, now=time.monotonic()))
 
-    async def check_states(self, round_number: int, report: ReadyWithReports) -> None:
+    async def check_states(self, round_number: int, report: ReadyReport) -> None:
         """Fail a party that has lost its state before the seal, so that the round can be repeated with that state."""
         try:
             await self._writer.perform(partial(self._writer.check_states, report.reports or {}))

@@ -28,17 +28,18 @@ from fedjob_client._training.training import evaluate
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import GpuFailedError, one_line
 from fedjob_client.trainer import Array, Trainer
-from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._numerics.patients import (
     patient_total,
 )
 from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
+from fedjob_protocol._steps.api import StepTask
 
 _log = logging.getLogger(__name__)
 
 
 def with_baseline(
-    job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, evaluation: Callable[[], EvaluationView]
+    job: Loaded, site: SitePolicy, model: LoadedModel, task: StepTask, evaluation: Callable[[], EvaluationView]
 ) -> EvaluationView:
     """Evaluate the federated model, and add the comparison. If only the comparison fails, it says so as its problem.
 
@@ -56,16 +57,16 @@ def with_baseline(
     if not stays_at_site:
         return view.model_copy(update={"baseline": baseline})
     try:
-        keep(job, model, task.base.round, baseline)
+        keep(job, model, task.round, baseline)
     except Exception as error:  # noqa: BLE001 - the job must not learn of it
-        _log.warning("round %d: the comparison cannot be stored: %s", task.base.round, one_line(error), exc_info=error)
+        _log.warning("round %d: the comparison cannot be stored: %s", task.round, one_line(error), exc_info=error)
     return view
 
 
 def _compared(
-    job: Loaded, site: SitePolicy, model: LoadedModel, task: EvaluateTask, federated: Evaluated, examples: int | None
+    job: Loaded, site: SitePolicy, model: LoadedModel, task: StepTask, federated: Evaluated, examples: int | None
 ) -> Baseline:
-    lone = _lone_model(job, model, task.base.round)
+    lone = _lone_model(job, model, task.round)
     min_cell = (job.context.disclosure or Disclosure()).min_cell
     if lone is None:
         return Baseline(problem="it has not trained yet, or has lost its state")
@@ -79,8 +80,7 @@ def _compared(
     if test is not None and test.patients is not None and patient_total(len(test), test.patients) < min_cell:
         return Baseline(problem=f"it has fewer than {min_cell} held-out patients")
     evaluate_alone = partial(_evaluated, replace(model, params=lone.params), task)
-    step = (task.base.round, 1)  # an evaluation follows its round's training, which is (round, 0)
-    alone = job.call_alone(evaluate_alone, step=step, columns=task.columns, preparation=model.preparation)
+    alone = job.call_alone(evaluate_alone, step=job.keeper.step, columns=task.columns, preparation=model.preparation)
     patients = _patients(job, federated.outcomes)
     metrics = compared_metrics(federated, alone, min_cell, patients)
     if not metrics:
@@ -110,7 +110,7 @@ def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | Non
     return fit
 
 
-def _evaluated(model: LoadedModel, task: EvaluateTask, alone: Loaded) -> Evaluated:
+def _evaluated(model: LoadedModel, task: StepTask, alone: Loaded) -> Evaluated:
     (metrics, _), outcomes = with_outcomes(alone.trainer, model.params, partial(evaluate, alone.trainer, model, task))
     return Evaluated(metrics, outcomes)
 

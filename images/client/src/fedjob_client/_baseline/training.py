@@ -139,7 +139,7 @@ def _initial_model(job: Loaded, base: LoadedModel, task: TrainTask) -> LoneModel
 def _trained(before: LoneModel, config: TrainConfig, best_round: int | None, alone: Loaded) -> LoneModel:
     if personal := personal_of(alone.trainer):
         personal.best_round = best_round
-    with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS):
+    with _unchanged_globals(alone, is_watched=before.rounds < WATCHED_ROUNDS), alone.reseeded(config.job_seed):
         # `lent` copies the arrays if the trainer might change them.
         update = trained(alone.trainer, lent(alone.trainer, before.params, "train"), config)
     config.check_cancelled()

@@ -26,6 +26,7 @@ from typing import Any, Final
 from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
 from fedjob_client._lifecycle.generators import States, current_states, moved_states, set_states
 from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.rates import check_rates, rates_in
 from fedjob_client._lifecycle.state_files import (
     INITIAL_STEP,
     NOTHING,
@@ -42,9 +43,7 @@ from fedjob_client._lifecycle.states import ExplicitState, InferredState, Traine
 from fedjob_client._lifecycle.transforms import MONAI, Reference, Transforms, seeding_transforms
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._training.personal import Store
-from fedjob_client._training.wrappers import (
-    inner_trainer,
-)
+from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.errors import DataError, StateError, one_line
 from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Stateful, Trainer
@@ -123,10 +122,10 @@ class StateKeeper:
         self._memory: dict[Step, Kept] = {}
         """The stored states of a client without a folder."""
         self._seeded: Callable[[], set[str]] = set
+        """Returns the global generators that the trainer has seeded in the current step."""
         self._secret_generators: States = {}
         """Those with which the last step began, if they were secret. They stay in memory."""
         self._is_repeating = False
-        """Returns the global generators that the trainer has seeded in the current step."""
         self.step: Step | None = None
         """The step of the current call; ``None`` if it only reads."""
         self.release()
@@ -154,6 +153,8 @@ class StateKeeper:
         """Likewise the random transforms of MONAI that the trainer's own state does not cover."""
         self._step_transforms = Transforms()
         """The same transforms as the current step has found them."""
+        self._first_rates: dict[str, float] = {}
+        """The learning rates as the constructor has left them."""
         self._found_round = 0
         """`Kept.trained` of the state that the latest step has started from."""
 
@@ -315,7 +316,7 @@ class StateKeeper:
     def store(self) -> None:
         """Store the state that the step leaves; raise `ClientError` if that is not possible."""
         files = self._files
-        if files is None or files.is_late:  # a later step has already stored its state
+        if files is None or files.only_reads:
             return
         self._capture()
         self._stored_at = self._write(files)
@@ -392,7 +393,9 @@ class StateKeeper:
         try:
             if self._state is None:
                 self._state = self._new_state()
+                self._first_rates = {} if self._profile.keeps_nothing else rates_in(self._trainer)
                 self._state.restore(kept)
+                check_rates(kept.rates, self._first_rates, self._trainer)
             elif not self._state.rewind(kept, is_last_capture=files.previous == self._stored_at):
                 return False
         except MemoryError:
@@ -461,7 +464,7 @@ class StateKeeper:
 
         after = replace(captured or before, generators=generators, since=before.since, trained=before.trained)
         if after.has_values or "cuda" in generators:
-            after = replace(after, device=self._state.device)
+            after = replace(after, device=self._state.device, rates=self._first_rates)
         if self._settings.stateless:
             self._check_stateless(self._settings.stateless, before, after)
         elif after.since is None and self._carries_over(before, after):

@@ -8,6 +8,7 @@ of the job holds the separate trainer of the model that the client trains alone.
 import gc
 import os
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -19,6 +20,7 @@ from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
+from fedjob_client._lifecycle.reseeding import reseeded
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.trainer import TableTrainer
@@ -154,6 +156,12 @@ class Loaded:
         if script := script_of(self.current_trainer):
             script.initial = params
 
+    def reseeded(self, job_seed: int) -> AbstractContextManager[None]:
+        """Return the context of a class's training. Only with ``initFrom`` do the rounds have a seed of their own."""
+        is_class = self.config.trainer is not None and not script_of(self.trainer)
+        is_kept = job_seed in (0, self.config.seed) or self.keeper.profile.first_states.is_secret
+        return reseeded(self.inner, job_seed) if is_class and not is_kept else nullcontext()
+
     def end_script(self) -> None:
         """Kill the processes of the job's script, if it has one. A later call would start them again."""
         if script := script_of(self.current_trainer):
@@ -182,8 +190,7 @@ class Loaded:
         Args:
             index: The client.
             function: Finds the state that the last earlier step has left. If it raises, nothing is stored.
-            step: The round, and 0 for the initial model or a training, 1 for an evaluation. ``None`` for a question,
-                which neither needs nor leaves a state.
+            step: The round and its phase. ``None`` for a question, which neither needs nor leaves a state.
             columns: The order of the features of the data set ``csv``.
             preparation: How the rows of a table become examples.
 
@@ -229,7 +236,7 @@ class Loaded:
         self,
         function: Callable[["Loaded"], Result],
         *,
-        step: Step,
+        step: Step | None,
         columns: tuple[str, ...] | None,
         preparation: Preparation | None,
     ) -> Result:

@@ -22,7 +22,8 @@ from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol._storage.durable import write_durably
 
 Step: TypeAlias = tuple[int, int]
-"""Round, and 0 for the initial model or the training, 1 for the evaluation."""
+"""Round and phase. The initial model is the training of round 0."""
+TRAINING, EVALUATION, EXTRA_EVALUATION = range(3)
 
 INITIAL_STEP: Final[Step] = (0, 0)
 NAME: Final = re.compile(r"trainer-(\d+)-(\d+)\.state")
@@ -53,6 +54,8 @@ class Kept:
     """The last round whose training has changed the state. If the job knows of a later one, this is an old copy."""
     device: str | None = None
     """The trainer's device of PyTorch, such as ``cpu`` or ``cuda:1``, if it is known."""
+    rates: dict[str, float] = field(default_factory=dict)
+    """The learning rates that the constructor had set."""
 
     @property
     def has_values(self) -> bool:
@@ -86,9 +89,10 @@ class StateFiles:
         self._step = step
         self._job_digest = job_digest
         self._steps = self._list()
-        self.is_late = is_evaluation(step) and any(other > step for other in self._steps)
-        """True for an evaluation that runs after a later step. It gets the newest state, and must not replace it."""
-        candidates = self._steps if self.is_late else {other for other in self._steps if other < step}
+        is_late = is_evaluation(step) and any(other > step for other in self._steps)
+        self.only_reads = is_late or step[1] == EXTRA_EVALUATION
+        """True for an evaluation that later steps do not build on. It gets the newest state, and leaves none."""
+        candidates = self._steps if self.only_reads else {other for other in self._steps if other < step}
         self.previous = max(candidates, default=None)
         """The step that has left `kept`."""
 

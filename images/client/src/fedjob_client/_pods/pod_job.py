@@ -120,7 +120,7 @@ class PodJob:
 
     def _evaluate(self, job: Loaded, task: StepTask, model: LoadedModel | None, _: TrainingProgress) -> Answered:
         assert model is not None
-        view = evaluate_for(job, self._site, task, model, task.question.batch_size, task.question.parameters)
+        view = evaluate_for(job, self._site, task, model)
         config = job.config
         kept = rounds_of(self._root, config.job_uid, config.index, job.keeper.settings.job_digest).read()
         comparison = next((item for item in kept if item.round == task.round), None)

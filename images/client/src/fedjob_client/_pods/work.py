@@ -5,7 +5,6 @@ answer. The survey needs no trainer, so it stays here.
 """
 
 import logging
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from typing_extensions import override
@@ -112,7 +111,7 @@ class _PodSite(AnsweringSite):
     call: Call
 
     @override
-    def _evaluation(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+    def _evaluation(self) -> EvaluationView:
         job = self.job
         assert self.model is not None
         self.check_metrics()

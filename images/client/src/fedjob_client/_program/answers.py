@@ -23,7 +23,7 @@ from fedjob_client._program.auditor import NO_JOB, asked_subject
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.client_api import EvaluationState, TaskState
+from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._statistics.known import STATISTICS
 from fedjob_protocol._statistics.screening import is_screened
@@ -66,7 +66,7 @@ def described(
         return about.failing(view["reason"], view.get("message") or "")
     if "sum" in view:
         return _of_party(about, view, proofs)
-    if "trainings" in view or view.get("state") == EvaluationState.RUNNING:
+    if "trainings" in view:
         return replace(about, task="status")  # result and failure are messages of their own
     if about.task == "survey" and job is not None and is_screened(job.project, job.privacy):
         about = replace(
@@ -136,7 +136,7 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
         matched = pattern.match(path)
         if matched is None:
             continue
-        step = _fields(request.body) if path.startswith(routes.STEP_PATH) else _step_in(view)
+        step = _fields(request.body) if path.startswith(routes.STEP_PATH) else view.get("sum") or view
         round_in_path = matched.groupdict().get("round_number", "")
         round_text = str(step.get("round", round_in_path))
         number = int(round_text) if round_text.isdecimal() else None
@@ -148,15 +148,6 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
                 task = "init" if number == 0 else round_task(job)
         return Outgoing(task=task, round=number)
     return OTHER
-
-
-def _step_in(view: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the part of an answer that names its round: the secure sum, the evaluated model, or the whole."""
-    for key in ("sum", "base"):
-        if view.get(key):
-            part: Mapping[str, Any] = view[key]
-            return part
-    return view
 
 
 def _problem(about: Outgoing, request: MemberRequest, view: Mapping[str, Any]) -> Outgoing:

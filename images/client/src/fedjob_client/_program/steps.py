@@ -132,13 +132,6 @@ class Steps:
                 ErrorCode.BAD_REQUEST, f"this process has clients {indices[0]} to {indices[-1]}, not {foreign[0]}"
             )
 
-    def check_init(self) -> None:
-        """Refuse to create an initial model after a masked training: a trainer might return its trained weights."""
-        if self.round is not None and self.round.posted.masked_attempt:
-            raise Refusal(
-                ErrorCode.FORBIDDEN, "this party has trained for secure aggregation, and sends no plain model"
-            )
-
     async def mask(self, task: RosterTask) -> PartyView:
         """Mask the input to a secure sum for its roster. Raises `Refusal`."""
         self.check(task.job_uid)
@@ -195,7 +188,9 @@ class Steps:
             problem = "the task and the job's algorithm disagree on whether this round has queries"
             raise Refusal(ErrorCode.BAD_REQUEST, f"{problem}; use the same version for operator and clients")
         if posted.round == 0:
-            self.check_init()
+            if self.round is not None and self.round.posted.masked_attempt:  # a trainer might return trained weights
+                problem = "this party has trained for secure aggregation, and sends no plain model"
+                raise Refusal(ErrorCode.FORBIDDEN, problem)
         elif (base := posted.base) and posted.round <= base.round:
             raise Refusal(
                 ErrorCode.WRONG_BASE, f"round {posted.round} cannot start from the model of round {base.round}"

@@ -33,7 +33,7 @@ from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, tr
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.party_api import ReadyWithReports
+from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._runtime.concurrency import computed
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
@@ -206,7 +206,7 @@ class MaskedUpload(ToAggregator):
             client: TrainingReport.model_validate_json(training_header(whole))
             for client, whole in party_input.reports.items()
         }
-        report = ReadyWithReports(
+        report = ReadyReport(
             job_uid=task.job_uid, term=target.term, boot_id=target.boot_id, ready=ready, reports=reports
         )
         about = Outgoing(task="status", round=task.round)

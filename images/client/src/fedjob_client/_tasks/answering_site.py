@@ -20,7 +20,7 @@ from fedjob_client._tasks.evaluations import evaluation_of
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import ColumnError, RefusedError
-from fedjob_protocol._messages.client_api import EvaluateTask, EvaluationView
+from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._schemas.study_inputs import StudyInput
 from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
@@ -107,16 +107,16 @@ class AnsweringSite:
         """Raise `RefusedError` if metrics would reveal what the job's noise hides."""
         check_evaluation(self.job.config)
 
-    def evaluate(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+    def evaluate(self) -> EvaluationView:
         """Evaluate the step's model."""
-        view = self._evaluation(batch_size, parameters)
+        view = self._evaluation()
         self.recorder.evaluations.labels(outcome=view.state.value).inc()
         self.recorder.evaluation_seconds.observe(view.seconds or 0.0)
         return view
 
-    def _evaluation(self, batch_size: int, parameters: Mapping[str, object]) -> EvaluationView:
+    def _evaluation(self) -> EvaluationView:
         assert self.model is not None
-        return evaluate_for(self.job, self.policy, self.task, self.model, batch_size, parameters)
+        return evaluate_for(self.job, self.policy, self.task, self.model)
 
     def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
         """Add the fingerprints of the client's data and code, if it has taken any."""
@@ -131,14 +131,11 @@ class AnsweringSite:
         return table
 
 
-def evaluate_for(
-    job: Loaded, site: SitePolicy, step: StepTask, model: LoadedModel, batch_size: int, parameters: Mapping[str, object]
-) -> EvaluationView:
+def evaluate_for(job: Loaded, site: SitePolicy, task: StepTask, model: LoadedModel) -> EvaluationView:
     """Run a job's own code for an evaluation."""
-    if mark := step.states.get(job.config.index):
+    if mark := task.states.get(job.config.index):
         job.keeper.check(mark)
     job.take_initial(model.initial)
-    task = EvaluateTask(**step.about_model(), batch_size=batch_size, parameters=dict(parameters))
     evaluation = partial(evaluation_of, job, site=site, model=model, task=task)
-    compares_with_local_model = job.config.baseline and task.base.round > 0
+    compares_with_local_model = job.config.baseline and task.round > 0
     return with_baseline(job, site, model, task, evaluation) if compares_with_local_model else evaluation()

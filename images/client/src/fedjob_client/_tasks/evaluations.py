@@ -18,14 +18,16 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
 from fedjob_client._training.wrappers import personal_of
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluateTask, EvaluationState, EvaluationView
+from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._numerics.scores import pooled_metrics
 from fedjob_protocol._numerics.sums import to_fixed
+from fedjob_protocol._steps.api import StepTask
 
 
-def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: EvaluateTask) -> EvaluationView:
+def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: StepTask) -> EvaluationView:
     """Evaluate a model with a client's trainer, in the worker's thread."""
     check_evaluation(job.config)  # refuses metrics that would reveal what differential privacy hides
+    assert task.base is not None
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
     check_preparation(job.config, trainer, model.preparation)

@@ -27,7 +27,7 @@ from typing import Final, TypeAlias, assert_never
 from fedjob_client._tasks.transfer_failure import ATTEMPT_IS_OVER, last_moment, upload_failure
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, backoff_seconds
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.client_api import InitTask, TaskState, TrainTask
+from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -41,7 +41,7 @@ class Task:
     """A step of an algorithm at the clients of one process."""
 
     round: int
-    posted: StepTask | TrainTask | InitTask
+    posted: StepTask
     """The operator's last request for this work."""
     deadline: float
     """When the aggregator must have accepted the result, in seconds on the events' clock."""
@@ -69,10 +69,8 @@ class Task:
     @property
     def attempt(self) -> int | None:
         """The operator's attempt; a statistic without masks has none."""
-        posted = self.posted
-        if posted.destination:
-            return posted.destination.attempt
-        return getattr(posted, "masked_attempt", None)
+        target = self.posted.destination
+        return target.attempt if target else self.posted.masked_attempt
 
     @property
     def address(self) -> object:
@@ -216,12 +214,12 @@ def _redirected(task: Task, new: Task) -> Next:
     is_statistic = new.posted.destination is None
     repeats_fetch = is_statistic and task.reason is Reason.TRANSFER_FAILED  # the same request then means a new try
     has_new_clients = not new.clients <= task.clients
-    is_extended = has_new_clients and getattr(new.posted, "guests", None) is not None  # another host has dropped out
+    is_extended = has_new_clients and new.posted.guests is not None  # another host has dropped out
     if new.address == task.address and not repeats_fetch and not is_extended:
         return task, _NO_NEW_STEP
     is_same_attempt = new.attempt == task.attempt
     task = replace(task, posted=new.posted, deadline=new.deadline, clients=new.clients, failures=0)
-    has_queries = bool(getattr(new.posted, "queries", None))
+    has_queries = new.posted.queries is not None
     has_begun_answer = task.state is TaskState.TRAINING or task.has_update
     if has_queries and has_begun_answer:
         # Each attempt begins with the aggregator's queries. They are answered again before a kept update is sent.

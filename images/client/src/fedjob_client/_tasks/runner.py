@@ -79,7 +79,6 @@ class Runner:
     @property
     def posted(self) -> StepTask:
         """The operator's last request."""
-        assert isinstance(self.task.posted, StepTask)
         return self.task.posted
 
     def redirect(self, transition: machine.Next) -> None:

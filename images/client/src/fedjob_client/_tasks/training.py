@@ -40,11 +40,12 @@ from fedjob_client._training.training import (
 )
 from fedjob_client.errors import IdleError, NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
-from fedjob_protocol._messages.client_api import InitTask, TrainTask
+from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._messages.trial import IDLE_REMEDY
 from fedjob_protocol._privacy.settings import Differential, PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 
 _HIDDEN_STEPS: Final = {
@@ -85,7 +86,7 @@ def check_support(job: Loaded) -> Differential | None:
     return settings
 
 
-def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = _checked_settings(job)
     check_preparation(job.config, trainer, task.preparation)
@@ -122,7 +123,8 @@ def _train(
     if settings is None:
         check_scales(config, trainer, task.config)
     is_class = config.trainer is not None and not is_script(config.trainer)
-    with watching_globals(job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()) as seen:
+    modules = job.keeper.profile.watched_modules(round_number, config.index) if is_class else ()
+    with watching_globals(modules) as seen, job.reseeded(task.config.job_seed):
         if settings is None:
             update = train(trainer, base, round_number, task, progress, config, job.context, site_cache=job.site_cache)
         else:

@@ -22,8 +22,8 @@ from fedjob_client._vectorize.choice import check_class
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import GpuFailedError, SettingsError, UnscaledError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
-from fedjob_protocol._messages.client_api import InitTask
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
 
@@ -73,7 +73,7 @@ def check_scales(config: ClientConfig, trainer: Trainer, training: TrainingConfi
         raise UnscaledError(problem, f"column {column!r} has values of about {scale:.2g}")
 
 
-def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: InitTask) -> Trainer:
+def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> Trainer:
     """Before the initial model: do the rest of `check_training`, and return the trainer to go on with."""
     training = job.config.training
     if training is None or not training.vectorize or table_of(trainer) is None:

@@ -28,7 +28,7 @@ from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training_checks import check_job, try_group
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._tasks.work import Work
+from fedjob_client._tasks.work import Work, state_step
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrow_tensors
@@ -82,7 +82,7 @@ class GroupWork(Work):
     ) -> None:
         super().__init__(site, recorder)
         self.title = f"round {task.round}: training"
-        self.step = (task.round, 0)  # 0 marks the trainer's state after a training, and 1 after an evaluation
+        self.step = state_step(task)
         self.needs_state = True
         self._observe = observe
         self._groups: dict[object, Group] = {}
@@ -97,10 +97,8 @@ class GroupWork(Work):
         check_epochs(self._site, task.config.epochs, config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, config)
-        settings = task.config.model_copy(update={"seed": task.seeds[config.index]})
-        client_task = None
-        if config.baseline or config.traits.has_site_code:
-            client_task = TrainTask(**task.about_model(), config=settings, destination=task.destination)
+        client_task = task.training_of(config.index)
+        settings = client_task.config
         if config.privacy and config.privacy.differential:
             check_settings(config, config.privacy.differential.unit)
         prepare(job.trainer, model.preparation)
@@ -112,7 +110,7 @@ class GroupWork(Work):
         _, meaning = job.meaning.observed(job.trainer, lambda: client.begin(job, train_config, self._group_for))
         client.complete = completion(job, model, task.round, settings, quantized_names, meaning, task.must_read)
         trains_in_round = client.answer is None
-        if client_task and config.baseline and trains_in_round:
+        if config.baseline and trains_in_round:
             train_alone(job, model, task.round, client_task, self._check_cancelled)
         self._recorder.trainings.labels(backend=client.backend).inc()
         self._observe(job)
@@ -151,7 +149,7 @@ class _Client:
         job: Loaded,
         base: LoadedModel,
         number: int,
-        task: TrainTask | None,
+        task: TrainTask,
         release: Callable[[EncodedUpdate], EncodedUpdate],
     ) -> None:
         self._base = base
@@ -161,7 +159,7 @@ class _Client:
         self._noise = job.config.privacy.differential if job.config.privacy else None
         self.backend = trainer_backend(job.trainer)
         self._contribute = None
-        if task is not None and job.config.traits.has_site_code:
+        if job.config.traits.has_site_code:
             arguments = job.trainer, base, number, task, TrainingProgress(), job.config, job.context
             self._contribute = partial(train, *arguments, site_cache=job.site_cache)
         self.answer: EncodedUpdate | None = None

@@ -16,6 +16,7 @@ from typing_extensions import override
 from fedjob_client._baseline.training import train_alone
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.state_files import EVALUATION, EXTRA_EVALUATION, TRAINING
 from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.site_table import Rows
@@ -29,7 +30,6 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site import ClientSite
 from fedjob_client._training.training import TrainingProgress, announced_examples, trainer_backend
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_protocol._messages.client_api import InitTask, TrainTask
 from fedjob_protocol._numerics.accumulator import Sums
 from fedjob_protocol._statistics.interface import EXAMPLES
 from fedjob_protocol._statistics.known import STATISTICS
@@ -37,10 +37,6 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol.algorithms import DisclosureError, Query
-
-# The second part of `Work.step`.
-_TRAINING = 0
-_EVALUATION = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,18 +156,11 @@ class RoundWork(Work):
 def update_for(job: Loaded, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> EncodedUpdate:
     """Run a job's own code for a round: create the initial model, or train."""
     if task.round == 0:
-        return _initial(job, task, model)
-    assert task.config is not None
+        checkpoint = model or job.model  # for model.initFrom: a fetched one, or one from a local file
+        return initial_for(job, job.trainer, checkpoint, task)
     assert model is not None
     job.take_initial(model.initial)
-    config = task.config.model_copy(update={"seed": task.seeds[job.config.index]})
-    client_task = TrainTask(
-        **task.about_model(),
-        config=config,
-        destination=task.destination,
-        must_read=task.must_read,
-        best_round=task.best_round,
-    )
+    client_task = task.training_of(job.config.index)
     update = train_for(job, job.trainer, model, task.round, client_task, progress)
     has_trained = progress.round == task.round  # an algorithm need not train in each round
     if job.config.baseline and has_trained:
@@ -183,8 +172,8 @@ def update_for(job: Loaded, task: StepTask, model: LoadedModel | None, progress:
 def state_step(task: StepTask) -> tuple[int, int] | None:
     """Return the key under which a task leaves the trainer's state; ``None`` for a statistic without a model."""
     if task.destination is not None:
-        return (task.round, _TRAINING)
-    return (task.round, _EVALUATION) if task.origin else None
+        return (task.round, TRAINING)
+    return (task.round, EXTRA_EVALUATION if task.is_extra else EVALUATION) if task.origin else None
 
 
 def _are_equal(first: Rows, second: Rows) -> bool:
@@ -209,12 +198,6 @@ def _check_size(model: EncodedUpdate, site: SitePolicy) -> None:
             f"limits.maxModelBytes: the model has {model.size} bytes, the limit is {limit}; "
             "raise it in the policy of each site, or use a smaller model"
         )
-
-
-def _initial(job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
-    client_task = InitTask(**{name: getattr(task, name) for name in InitTask.model_fields})
-    checkpoint = model or job.model  # for model.initFrom: a fetched one, or one from a local file
-    return initial_for(job, job.trainer, checkpoint, client_task)
 
 
 class StatisticWork(Work):

@@ -146,7 +146,7 @@ def _answer(
 ) -> EncodedUpdate:
     seed = training_seed(seed=training.seed, round_number=number, index=index)
     config = training.model_copy(update={"seed": seed, "job_seed": training.seed})
-    task = TrainTask.model_construct(config=config)  # type: ignore[call-arg]  # nothing is fetched or sent
+    task = TrainTask(config=config)
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
     quantized_names = narrow_tensors(trainer, base.params, config, algorithm.traits)
     update = make_site(base, train).answer(algorithm, number, machine="")

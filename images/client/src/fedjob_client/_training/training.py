@@ -63,10 +63,11 @@ from fedjob_client.trainer import (
 )
 from fedjob_protocol._codes.errors import Refusal, shortened
 from fedjob_protocol._codes.metric_names import foremost, is_loss
-from fedjob_protocol._messages.client_api import EvaluateTask, InitTask, TrainTask
+from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.halves import largest_half, steps_of, widened
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, compare_schema, half_type
 from fedjob_protocol._statistics.screening import is_screened
+from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol.aggregator_api import (
@@ -378,7 +379,7 @@ def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
         raise
 
 
-def initial(trainer: Trainer, given: LoadedModel | None, task: InitTask) -> EncodedUpdate:
+def initial(trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model.
 
     Args:
@@ -424,7 +425,7 @@ def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
     return params
 
 
-def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[Metrics, list[str]]:
+def evaluate(trainer: Trainer, model: LoadedModel, task: StepTask) -> tuple[Metrics, list[str]]:
     """Return a model's finite metrics, and the names of the others.
 
     Raises:
@@ -434,7 +435,7 @@ def evaluate(trainer: Trainer, model: LoadedModel, task: EvaluateTask) -> tuple[
     if not callable(getattr(trainer, "evaluate", None)):
         raise TrainerError(f"trainer {type(trainer).__name__} has no method evaluate")
     prepare(trainer, model.preparation)
-    config = EvalConfig(round=task.base.round, batch_size=task.batch_size, parameters=task.parameters)
+    config = EvalConfig(round=task.round, batch_size=task.question.batch_size, parameters=task.question.parameters)
     return evaluated(trainer, lent(trainer, model.params, "evaluate"), config)
 
 

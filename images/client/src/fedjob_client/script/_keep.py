@@ -6,7 +6,6 @@ a line with the model's device, followed by a pickle; a restart on another devic
 """
 
 import math
-import random
 import re
 import sys
 from collections import deque
@@ -20,9 +19,10 @@ import xxhash
 
 from fedjob_client._lifecycle.devices import Move
 from fedjob_client._lifecycle.pickling import dumps, loads
+from fedjob_client._lifecycle.reseeding import generator_access
 from fedjob_client._scripts.messages import CARRIED, UNLISTED, KeptStates
 from fedjob_client.errors import ScriptFaultError, TrainerError, one_line
-from fedjob_client.randomness import _scrambled, privacy_source
+from fedjob_client.randomness import privacy_source
 from fedjob_client.script._optimizers import load_in_place
 from fedjob_client.script._watch.samples import distance, is_weight, memory_of, sample
 from fedjob_client.trainer import Params
@@ -54,13 +54,14 @@ class KeptObjects:
     """
 
     def __init__(self, objects: Sequence[Any], device: str, carried: Any = None) -> None:
+        self.generators = list(filter(None, map(generator_access, objects)))
         self._device = device
         self._carried = carried
         self._accesses: dict[str, _Access] = {}
         for position, item in enumerate(objects):
             if item is not None:  # such as an optional schedule
                 name = f"keep[{position}] ({type(item).__name__})"
-                self._accesses[name] = _generator_access(item) or _access(name, item)
+                self._accesses[name] = _access(name, item)
         self.names = tuple(self._accesses)
         for position, item in enumerate(carried.unlisted if carried else ()):
             name = f"{UNLISTED}[{position}] ({type(item).__name__})"
@@ -115,14 +116,6 @@ class KeptObjects:
                 access.write(state)
         if self._carried:
             self._carried.schedules.apply_settings()
-
-    def reseed(self, job_seed: int) -> None:
-        """Mix a seed into those of the generators. Generators that are equal at two clients stay so."""
-        for access in self._accesses.values():
-            if access.seed:
-                state = access.read()
-                own = state.get_state().tolist() if hasattr(state, "get_state") else state  # PyTorch's pickles differ
-                access.seed(xxhash.xxh32_intdigest(dumps({"state": own, "seed": job_seed})))
 
     def with_weights(self, params: Params) -> list[str]:
         """Return the plain data that have changed, and hold what may be a copy or an average of a model's arrays."""
@@ -181,6 +174,8 @@ class KeptObjects:
 
 
 def _access(name: str, item: Any) -> _Access:
+    if generator := generator_access(item):
+        return _Access(*generator)
     if type(item).__module__.startswith("torch.optim.") and hasattr(item, "param_groups"):
         # The script may replace the attribute, so it is looked up each time.
         return _Access(item.state_dict, partial(load_in_place, item), release=lambda: item.state.clear())  # noqa: PLW0108
@@ -199,25 +194,6 @@ def _access(name: str, item: Any) -> _Access:
     )
 
 
-def _generator_access(item: Any) -> _Access | None:
-    if isinstance(item, random.Random):
-        return _Access(item.getstate, item.setstate, item.seed)
-    if isinstance(item, np.random.RandomState):
-        return _Access(item.get_state, item.set_state, item.seed)
-    if isinstance(item, np.random.Generator):
-        bits = item.bit_generator
-        write = partial(setattr, bits, "state")
-        return _Access(lambda: bits.state, write, lambda seed: write(type(bits)(seed).state))
-    torch = sys.modules.get("torch")
-    if torch and isinstance(item, torch.Generator):
-        return _Access(lambda: item, lambda stored: item.set_state(stored.get_state()), partial(_seed_torch, item))
-    return None
-
-
-def _seed_torch(generator: Any, seed: int | None) -> object:
-    return _scrambled(generator) if seed is None else generator.manual_seed(seed)
-
-
 def _rates_in(state: Any) -> dict[str, float]:
     """Return the numbers with names such as ``lr``. The loop may have changed them in any way."""
     items = state.items() if isinstance(state, Mapping) else ()
@@ -234,7 +210,7 @@ def _content(name: str, container: Any) -> Any:
     torch = sys.modules.get("torch")
     for item in _nested(container):
         is_learned = torch and torch.is_tensor(item) and item.requires_grad and item.is_leaf
-        if is_learned or _has_state_dict(item) or _generator_access(item):
+        if is_learned or _has_state_dict(item) or generator_access(item):
             raise TrainerError(f"{name} holds a {type(item).__name__}; list that in keep itself, not within another")
     return dict(container) if isinstance(container, MutableMapping) else list(container)
 

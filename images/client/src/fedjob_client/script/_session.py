@@ -168,7 +168,8 @@ class _Session:
             yield from self._rehearsal(request, config)
             # With its own seeds, the script would repeat the batches of the job that has made the initial model.
             if is_new and launch().has_origin and not privacy_source():
-                self._kept.reseed(config.job_seed)
+                for generator in self._kept.generators:
+                    generator.seed(generator.digest(config.job_seed))
             result = yield from self._training(request, config)
             is_first = is_new and not self._has_trained
             self._has_trained = True

@@ -290,7 +290,8 @@ class AskClients(Call):
     def key(self) -> str:
         # The URL changes when the aggregator restarts, and the last call may be stuck on the old one.
         task = self.task
-        return f"ask/{self.pod.incarnation}/{task.purpose}/{task.round}/{task.masked_attempt}/{task.model_url}"
+        url = task.origin and task.origin.model_url
+        return f"ask/{self.pod.incarnation}/{task.purpose}/{task.round}/{task.masked_attempt}/{url}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -72,6 +72,7 @@ async def test_each_field_of_a_task_is_compared_in_every_round(site):
             for path, question in variations(EvaluationSettings()):
                 assert (await member.refusal(member.evaluation(base, **as_json(question)))).startswith(REFUSED), path
             assert await member.refusal(member.evaluation(base)) is None
+            assert await member.refusal(member.evaluation(base) | {"isExtra": True}) is None
     assert {line["approved"] for line in site.audit()} == {analysis.digest}
 
 

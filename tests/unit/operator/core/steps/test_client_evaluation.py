@@ -36,8 +36,8 @@ def accuracy(value, examples):
 
 
 def test_only_clients_without_a_response_are_queried_again():
-    running = {"state": EvaluationState.RUNNING}
-    what = answering(committed(), c0=accuracy(0.5, 10), c1=running)
+    what = answering(committed(), c0=accuracy(0.5, 10))
+    what = what.evaluated_by(pod(PodRole.CLIENT, 1), EvaluationView(base=BASE, state="Done"), is_running=True)
     _, decision = settled(IN_ROUND, what)
     assert [action.pod.index for action in of_type(decision, AskClients)] == [1, 2]
     assert of_type(decision, RecordEvaluation) == []

@@ -159,7 +159,7 @@ def test_the_next_round_begins_from_the_best_model_with_half_the_learning_rate()
     assert opened.spec.attempt == 2, "attempt 1 may have begun during the evaluation"
     tasks = [start.task for start in of_type(settled(written, there.round(6, attempt=2))[1], StartTask)]
     assert [task.base for task in tasks] == [base] * 3
-    assert all(task.model_url.endswith("/v1/models/2") for task in tasks)
+    assert all(task.origin.model_url.endswith("/v1/models/2") for task in tasks)
     assert [task.config.learning_rate for task in tasks] == pytest.approx([0.4] * 3)
 
 

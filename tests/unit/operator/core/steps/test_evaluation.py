@@ -30,7 +30,7 @@ def test_the_evaluator_gets_the_committed_model_and_the_batch_size_of_the_traini
     assert action.task.question.batch_size == 4
     assert action.pod.url == "http://evaluator-0-0"
     assert (action.task.base.round, action.task.base.digest) == (1, chain_digest(1))
-    assert action.task.model_url == "http://aggregator-0-0/v1/models/1"
+    assert action.task.origin.model_url == "http://aggregator-0-0/v1/models/1"
     assert job.status.rounds.committed == 0
 
 
@@ -46,7 +46,7 @@ def test_the_evaluator_gets_a_new_aggregator_address_immediately():
     first = only(settled(IN_ROUND, committed())[1], AskClients)
     moved = committed().pod(replace(pod(PodRole.AGGREGATOR), url="http://elsewhere"))
     again = only(settled(IN_ROUND, moved)[1], AskClients)
-    assert again.task.model_url == "http://elsewhere/v1/models/1"
+    assert again.task.origin.model_url == "http://elsewhere/v1/models/1"
     assert again.task.base == first.task.base
     assert again.key != first.key
 
@@ -77,8 +77,15 @@ def test_an_answer_about_another_model_does_not_count():
     assert of_type(decision, RecordEvaluation) == []
 
 
+@pytest.mark.parametrize(("period", "is_extra"), [(1, False), (2, True)])
+def test_an_evaluation_that_only_the_end_asks_for_is_marked(period, is_extra):
+    job = a_job().rounds(1).evaluated(periodRounds=period).in_round(1, 0, 1, 2)
+    assert only(settled(job, committed())[1], AskClients).task.is_extra is is_extra
+
+
 def test_a_slow_evaluation_is_requested_again():
-    _, decision = settled(IN_ROUND, committed().evaluation(1, EvaluationState.RUNNING))
+    view = committed().evaluation(1).observed.evaluation
+    _, decision = settled(IN_ROUND, committed().evaluated_by(pod(PodRole.EVALUATOR), view, is_running=True))
     assert only(decision, AskClients)
 
 

@@ -215,7 +215,7 @@ def test_a_task_specifies_the_work_seed_and_destination():
     assert task.config.optimizer.parameters == {"momentum": 0.9}
     assert task.config.seed == training_seed(seed=7, round_number=1, index=2)
     assert (task.base.round, task.base.digest) == (0, chain_digest(0))
-    assert task.model_url == "http://aggregator-0-0/v1/models/0"
+    assert task.origin.model_url == "http://aggregator-0-0/v1/models/0"
     assert (goal.term, goal.attempt, goal.boot_id, goal.deadline_seconds) == (1, 2, BOOT, 50)  # from the aggregator
     assert goal.upload_url == "http://aggregator-0-0/v1/rounds/1/updates/2"
     assert goal.failure_url == "http://aggregator-0-0/v1/rounds/1/failures/2"

@@ -33,9 +33,10 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.partial_sums import SUM_MEDIA_TYPE, SumReceipt
+from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._messages.query_api import ANSWER_MEDIA_TYPE, HOLD_SECONDS, SESSION_HEADER
 from fedjob_protocol._numerics.tensors import xxh3_of
-from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE, ReadyReport
+from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.checkpoint import SHARED_KEY
 from fedjob_protocol._steps.query_format import MAX_QUERY_BYTES
