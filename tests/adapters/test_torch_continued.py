@@ -22,6 +22,16 @@ def test_reseeding_changes_the_batches_but_not_the_seed_that_shows_a_trainers_ow
     assert all(one != other for one, other in zip(orders(1), orders(2), strict=True))
 
 
+def test_reseeding_reaches_the_generator_of_a_loader():
+    def order(job_seed):
+        generator = torch.Generator().manual_seed(6)
+        loader = torch.utils.data.DataLoader(range(30), batch_size=30, shuffle=True, generator=generator)
+        with reseeded(SimpleNamespace(loader=loader), job_seed):
+            return next(iter(loader)).tolist()
+
+    assert order(1) == order(1) != order(2)
+
+
 def test_the_rates_of_an_optimizer_and_its_schedule_are_found():
     optimizer = torch.optim.Adam(torch.nn.Linear(2, 1).parameters(), lr=0.02)
     rates = rates_in(SimpleNamespace(optimizer=optimizer, schedule=torch.optim.lr_scheduler.StepLR(optimizer, 7)))

@@ -333,6 +333,7 @@ def test_a_site_replaces_a_pod_on_the_cpu_until_the_job_fails_or_gets_the_device
 
     def approve(name):
         await_listing(kubectl, name, "north: Approval")
+        north.command("show", name)  # an edited job has to be read again
         north.command("approve", name)
 
     kubectl.apply(plain_job("left", {"device": "Auto"}, code=code, startupDeadlineSeconds=60))

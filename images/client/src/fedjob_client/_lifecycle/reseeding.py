@@ -56,7 +56,9 @@ def reseeded(trainer: Any, job_seed: int) -> Iterator[None]:
     """Mix a seed into the global generators and a trainer's own. Those that the block leaves alone are set back."""
     torch = sys.modules.get("torch")
     of_process = [random._inst, np.random.mtrand._rand, torch and torch.default_generator]  # noqa: SLF001 - no other names
-    accesses = list(filter(None, map(generator_access, [*of_process, *attributes_of(trainer).values.values()])))
+    own = list(attributes_of(trainer).values.values())
+    of_loaders = [item.generator for item in own if torch and isinstance(item, torch.utils.data.DataLoader)]
+    accesses = list(filter(None, map(generator_access, [*of_process, *own, *of_loaders])))
     states = [copy.deepcopy(access.read()) for access in accesses]
     for access in accesses:
         access.seed(access.digest(job_seed))
