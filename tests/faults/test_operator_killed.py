@@ -7,7 +7,7 @@ from tests.support.faults.points import Fault
 
 MOST = {
     "status write": 18,
-    "status rename": 18,
+    "status rename": {ALL_OF_THREE.name: 27, THREE_OF_SIX.name: 33},  # also the records of the clients' copies
     "call": 40,
     "pod create": {ALL_OF_THREE.name: 5, THREE_OF_SIX.name: 7},
     "pod delete": {ALL_OF_THREE.name: 4, THREE_OF_SIX.name: 6},

@@ -119,7 +119,8 @@ class RunFolder:
             self.check_format()
             if not (self.path / "lock").exists():  # taking the lock would create it
                 check()
-            taken = [path.name for path in self._own_paths() if path.name != "lock"]
+            filled = [path for path in self._own_paths() if path.is_file() or any(path.glob("*"))]  # not a new volume
+            taken = [path.name for path in filled if path.name != "lock"]
             if taken and not is_run(self.path) and not self.job_file.exists():
                 problem = f"{self.path / min(taken)} exists, and a run in {self.path} could change or delete it"
                 raise UsageError(f"{problem}; use {option('--dir')} for another folder")

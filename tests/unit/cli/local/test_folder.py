@@ -93,3 +93,11 @@ def test_a_folder_with_a_manifest_called_job_json_is_not_deleted():
         RunFolder(Path("project")).delete()
 
     assert Path("project/clients").exists()
+
+
+def test_an_empty_folder_under_a_runs_name_is_used_as_for_a_mounted_volume():
+    Path("project/aggregator").mkdir(parents=True)
+
+    RunFolder(Path("project")).prepare().release()
+
+    assert Path("project/logs").is_dir()
