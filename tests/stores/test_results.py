@@ -48,14 +48,16 @@ def test_a_workload_delivers_what_its_user_would_save(bucket, tmp_path, kind):
     assert not any(SECRET.encode() in file.read_bytes() for file in Path("run").rglob("*") if file.is_file())
 
 
-@pytest.mark.filterwarnings("ignore::fedjob.FedjobWarning")  # the objective is reversed, so that round 1 is the best
 def test_two_runs_that_may_only_write_get_a_folder_each_with_the_best_model(bucket, monkeypatch, tmp_path):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "key-of-writer")
-    job = job_to(bucket.url, evaluation={"modes": ["Clients"]}, objective={"metric": "loss", "mode": "Max"})
+    noisy = {"batchSize": 1, "learningRate": 0.01}  # so that the last model is not the best
+    objective = {"metric": "loss", "mode": "Min"}
+    job = job_to(bucket.url, rounds=12, training=noisy, evaluation={"modes": ["Clients"]}, objective=objective)
     runs = {name: job.run(name) for name in ("first", "second")}
     for name, run in runs.items():
-        expected = pulled_files(run, tmp_path / f"of-{name}", model=None, best="best")
+        expected = pulled_files(run, tmp_path / f"of-{name}", model="best")
         assert listed_files(bucket.files(run.status.results.url)) == expected
+        assert expected != pulled_files(run, tmp_path / f"last-of-{name}", model="final")
 
 
 def test_a_store_that_refuses_fails_the_run_before_any_other_program_starts(bucket, monkeypatch):

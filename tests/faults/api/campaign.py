@@ -17,7 +17,7 @@ AT_ONCE: Final = 6
 """Runs that keep processors busy."""
 WAITING_AT_ONCE: Final = 12
 """Runs that wait most of the time."""
-REQUESTS: Final = {(ALL, "write"): 33, (ALL, "call"): 35, (SOME, "write"): 37, (SOME, "call"): 32}
+REQUESTS: Final = {(ALL, "write"): 33, (ALL, "call"): 35, (SOME, "write"): 41, (SOME, "call"): 32}
 """Usual request counts of an undisturbed run. Saving the logs takes more writes if they arrive one by one."""
 
 

@@ -34,6 +34,16 @@ def test_a_partition_gives_each_site_another_part_of_its_copy(tmp_path):
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.parametrize("has_ages", [False, True])
+def test_tables_that_only_spell_out_counts_may_be_equal(tmp_path, has_ages):
+    cells = [f"{n // 60},{n % 3 // 2}" + (f",{20 + n % 53}" if has_ages else "") for n in range(120)]
+    text = "\n".join(["treated,died" + (",age" if has_ages else ""), *cells])
+    write_files(tmp_path, dict.fromkeys(["north.csv", "south.csv"], text))
+    done = fedjob("init", "--formula", "died ~ treated", "--table", "north.csv", "--table", "south.csv", cwd=tmp_path)
+    assert done.returncode == (1 if has_ages else 0), done.stderr
+    assert ("identical data" in done.stderr) == has_ages
+
+
 @pytest.mark.parametrize("first_in_south", [0, 100])
 def test_check_refuses_only_the_tables_that_a_run_would(tmp_path, first_in_south):
     write_files(tmp_path, {"north.csv": rows(0), "south.csv": rows(first_in_south), "test.csv": rows(200)})

@@ -2,6 +2,9 @@
 
 from typing import Any, Final
 
+import numpy as np
+
+from fedjob_client._datasets.reading.table import Table
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import table_of
@@ -28,11 +31,21 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     if config.role is not Role.TRAINER:
         return fields
     fields["examples"] = announced_examples(trainer)
+    table = table_of(trainer)
+    is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
     is_tiny = fields["examples"] in range(_MIN_COMPARED_EXAMPLES)
+    if table and config.data.name == "table" and not is_simulated:
+        is_tiny |= _has_few_distinct_rows(table.site.train.table)
     if loaded.provenance and not is_tiny:
         fields["rows_digest"] = loaded.provenance.rows_digest(config)
-    fields["has_table"] = table_of(trainer) is not None
-    is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
+    fields["has_table"] = table is not None
     if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):
         fields["labels"] = trainer.label_counts
     return fields
+
+
+def _has_few_distinct_rows(table: Table) -> bool:
+    """Return whether a file only repeats a few rows, as one that spells out the counts of a two-by-two table."""
+    stride = table.rows // 1_000 + 1
+    rows = np.column_stack([column.values[::stride] for column in table.columns.values()])
+    return len(table.columns) == len(table.keys) and len(np.unique(rows, axis=0)) < _MIN_COMPARED_EXAMPLES
