@@ -34,10 +34,10 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     table = table_of(trainer)
     is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
     is_tiny = fields["examples"] in range(_MIN_COMPARED_EXAMPLES)
-    if table and config.data.name == "table" and not is_simulated:
-        is_tiny |= _has_few_distinct_rows(table.site.train.table)
-    if loaded.provenance and not is_tiny:
-        fields["rows_digest"] = loaded.provenance.rows_digest(config)
+    digest = loaded.provenance.rows_digest(config) if loaded.provenance and not is_tiny else None
+    if digest and table and config.data.name == "table" and not is_simulated:
+        digest = None if _has_few_distinct_rows(table.site.train.table) else digest
+    fields["rows_digest"] = digest
     fields["has_table"] = table is not None
     if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):
         fields["labels"] = trainer.label_counts

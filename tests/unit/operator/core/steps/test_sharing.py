@@ -72,13 +72,13 @@ def test_work_is_counted_in_examples_unless_all_take_the_same_steps():
     assert [*map(len, shares(by_steps, observed().round(1)).values())] == [2, 2, 2]
 
 
-def test_a_worker_of_an_earlier_release_keeps_its_clients_and_gets_its_old_task():
+def test_a_worker_that_takes_no_guests_keeps_its_clients():
     job, _ = opened(selected=(0, 1, 2, 3, 4, 5, 6), old=(4,))
     tasks = {
         action.pod.index: action.task for action in of_type(settled(job, observed(old=(4,)).round(1))[1], StartTask)
     }
     assert (tasks[4].clients, len(tasks[0].clients), len(tasks[8].clients)) == ((4, 5, 6), 2, 2)
-    assert "guests" not in tasks[4].model_dump()
+    assert tasks[4].guests is None
 
 
 def test_a_round_that_an_earlier_operator_has_opened_stays_as_it_is():
