@@ -136,7 +136,8 @@ def _task_of(request: MemberRequest, view: Mapping[str, Any], job: ClientConfig 
         matched = pattern.match(path)
         if matched is None:
             continue
-        step = _fields(request.body) if path.startswith(routes.STEP_PATH) else view.get("sum") or view
+        answered_step = view.get("sum") or view  # a party names the round in its secure sum
+        step = _fields(request.body) if path.startswith(routes.STEP_PATH) else answered_step
         round_in_path = matched.groupdict().get("round_number", "")
         round_text = str(step.get("round", round_in_path))
         number = int(round_text) if round_text.isdecimal() else None

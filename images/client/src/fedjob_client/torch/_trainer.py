@@ -81,7 +81,7 @@ class TorchTrainer:
     also_shared: ClassVar[Sequence[str]] = ()
     """Patterns of further tensors to share, such as ``["*.steps"]``. The mean of integers is rounded."""
     adds_proximal_term: ClassVar[bool | None] = None
-    """Whether your loop adds FedProx's term itself. A loop that reads ``config.proximal_mu`` has to say so."""
+    """True if your loop adds FedProx's term itself. You must set it if your loop reads ``config.proximal_mu``."""
     splits_batches: ClassVar[bool] = False
     """Set it to true to train on all of a client's ``gpus``: the default `fit` then splits each batch among them.
 
