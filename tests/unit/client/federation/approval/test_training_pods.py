@@ -70,9 +70,14 @@ def test_reading_and_approving_code_runs_none_of_it(site):
     text = site.show()
     site.approve()
     assert not marker.exists()
-    for part in ("without the site's key, and without a network", "Code that would run in its pod", "can hide them"):
+    for part in (
+        "without the site's key",
+        "the ports of its own node",
+        "Code that would run in its pod",
+        "can hide them",
+    ):
         assert part in text
-    for untrue in ("no sandbox", "this computer", "anywhere", "anyone", "policy applies", "but no rows"):
+    for untrue in ("no sandbox", "this computer", "anywhere", "anyone", "policy applies", "but no rows", "a network"):
         assert untrue not in text
 
 
@@ -80,7 +85,7 @@ def test_the_screen_promises_no_isolation_that_the_site_has_waived(site, set_pod
     set_pods(waivesIsolation=True)
     site.announce(**bringing(""))
     text = site.show()
-    assert "without a network" not in text
+    assert "a test finds no way" not in text
     assert "perhaps to anyone" in text.partition("\nWhat it computes\n")[0]
     assert "it can send them anywhere" in text
 

@@ -107,9 +107,11 @@ def _place(analysis: JobScope, mandate: Mandate | None) -> Iterator[str]:
     pods = mandate.pods if mandate else None
     if pods and pods.waives_isolation:
         yield "It trains in a pod of its own, without the site's key."
-        yield "That pod may have a network, since this site has waived the test that it has none."
+        yield "That pod may reach any network, since this site has waived the test of its isolation."
     elif pods:
-        yield "It trains in a pod of its own, without the site's key, and without a network."
+        yield "It trains in a pod of its own, without the site's key."
+        yield "That pod starts only if a test finds no way to other pods, no name server and no second interface."
+        yield "It can still reach the ports of its own node, as Kubernetes allows. A proxy there could pass data on."
     elif mandate and runs_foreign_code(analysis):
         yield "It runs on this computer, beside the site's key, and with its network."
     if analysis.image:
