@@ -16,7 +16,7 @@ def policy() -> str:
     return page(
         "Policy keys",
         "This page lists every key of a site's policy file. [The guide](../consortium/policy.md) shows how to write "
-        "one, and [Disclosure limits](../consortium/disclosure.md) explains `strict` and `statistics`.",
+        "one, and [Disclosure limits](../consortium/disclosure.md) explains `statistics`.",
         keys.table(_as_written(keys)),
         *keys.nested("##"),
         *_open_parameters(),
@@ -52,20 +52,14 @@ def _open_parameters() -> Iterator[str]:
     rows = [
         ("table", codes(sorted(ANALYSIS)), "The job's `ignore` is added to the site's."),
         ("table", "`heldOut`", f"It must be {shares}, since nearly equal shares would differ by one row."),
-        (
-            "table",
-            "`columns`",
-            ("The policy is not strict, and has no `ignore`, `recode`, `group`, `split`, `label`, `time` or `event`."),
-        ),
         ("images, texts", "`classes`", "The job's list must contain any classes that the policy lists."),
-        ("images, texts", "`heldOut`", f"It must be {shares}, and the policy is not strict."),
     ]
     yield table(("data", "parameter", "condition"), rows)
 
 
 def _studies() -> Iterator[str]:
     yield "## Conditions for formulas"
-    yield "A formula needs `strict: true`. Other keys then have these effects:"
+    yield "A formula needs `Study` in `algorithms`, and `statistics`. Other keys then have these effects:"
     effects = {
         "no `trainers`": "Every model of a study is allowed, but no training.",
         "`trainers`": (
@@ -87,7 +81,7 @@ def _studies() -> Iterator[str]:
     yield "## Conditions for boosted trees"
     yield "The histograms of trees can reveal single rows, so `trainers` must list `builtin:trees`."
     conditions = {
-        "`strict: true`": "The job needs secure aggregation, or the policy needs `allowSmallGroups`.",
+        "no `allowSmallGroups`": "The job needs secure aggregation.",
         "`minCell`": (
             "The job's `minLeafRows` must be at least as large. With `group`, it must exceed the rows of any "
             "`minCell` - 1 patients."
@@ -109,6 +103,6 @@ def _readers() -> Iterator[str]:
             "`table`, if the policy has `statistics` and no parameter exists only for `csv`. Otherwise the rule for "
             "`.csv` applies."
         ),
-        "a folder of `.parquet` files": "`table`. The policy needs `statistics` and `strict`.",
+        "a folder of `.parquet` files": "`table`, if the policy has `statistics` and `approval`.",
     }
     yield table(("file", "dataset"), readers.items())

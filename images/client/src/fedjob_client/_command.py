@@ -109,10 +109,6 @@ class SiteOptions:
         check_record_rules(site)
         for problem in filter(None, map(entry_problem, site.trainers)):
             _log.warning("trainers: %s", problem)
-        data_without_noise = site.data.keys() - site.require.record_privacy.keys()
-        if not site.strict and data_without_noise:
-            where = self.file or "a policy (--site)"
-            _log.warning("two jobs on nearly the same rows can show a patient; add `strict: true` to %s", where)
         return with_algorithms(site, self.algorithm)
 
 

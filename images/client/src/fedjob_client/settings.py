@@ -137,10 +137,9 @@ class Settings(ServerSettings):
         if problem_without_agent := need_of_agent(self.site):  # some rules work only in a federation's agent
             raise SettingsError(problem_without_agent)
         allows_similar_rows = self.site.statistics is not None and self.site.statistics.allow_similar_rows
-        if self.site.strict and self.state_dir is None and not allows_similar_rows:
-            raise SettingsError(
-                "strict: the site has to remember the rows that jobs use; name a folder with --state-dir"
-            )
+        has_files = any(entry.path for entry in self.site.data.values())
+        if has_files and self.state_dir is None and not allows_similar_rows:
+            raise SettingsError("the site has to remember the rows that jobs use; name a folder with --state-dir")
         for url in self.server_urls:
             is_remote = not _is_loopback(_host(url))
             if is_remote and url.startswith("http://") and not self.insecure:

@@ -17,7 +17,6 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client._tables.rows import smallest_group
 from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._training.simulation import Simulation, has_ended, run_rounds
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
@@ -139,15 +138,14 @@ def _table_trainers(
         config = ClientConfig(job_uid="test", job_name="test", device=Device.CPU, data=data, **identity)
         has_site_policy = limits is not OWN_CLIENT
         if has_site_policy:
-            is_strict = trainer_part_of(config, algorithm).needs_strict_policy
-            data = OfferedData(**dict(data), offer=_offer(parameters, limits, is_strict=is_strict))
+            data = OfferedData(**dict(data), offer=_offer(parameters, limits))
             config = config.model_copy(update={"data": data})
         context = ClientContext(device=Device.CPU, disclosure=limits, data=data, **identity)
         trainers[site] = TableTrainer(config, context, BuiltinTrainer.from_context, limits, algorithm)
     return trainers
 
 
-def _offer(parameters: Mapping[str, Any], limits: Disclosure, *, is_strict: bool) -> Offer:
+def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
     """Return the terms on which a site offers its table, if its policy leaves all data parameters to the job."""
     strict = StrictTerms(allows_site_estimates=limits.allow_site_estimates is not False)
     return Offer(
@@ -157,7 +155,7 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure, *, is_strict: bool
         label_place=None,
         min_cell=smallest_group(limits),
         has_custom_trainer=False,
-        strict=strict if is_strict else None,
+        strict=strict,
     )
 
 

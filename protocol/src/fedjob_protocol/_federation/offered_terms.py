@@ -12,8 +12,6 @@ from fedjob_protocol._tables.summary import IMAGES, NO, TEXTS, YES, Kind
 
 def offered_terms(offer: SiteOffer) -> SiteTerms:
     """Return the terms of a site as far as its offer shows them."""
-    # Only a strict policy lists columns. Without any, it stays unknown whether the policy is strict.
-    lists_columns = any(data.columns for data in offer.data.values())
     return SiteTerms(
         has_policy_file=True,
         trainers=offer.trainers,
@@ -23,7 +21,6 @@ def offered_terms(offer: SiteOffer) -> SiteTerms:
         record_privacy=frozenset(name for name, data in offer.data.items() if data.requires_record_privacy),
         demands_secure_sums=offer.requires_secure_aggregation,
         consents=offered_consents(offer),
-        is_strict=True if lists_columns else None,
     )
 
 

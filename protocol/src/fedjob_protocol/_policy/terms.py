@@ -83,8 +83,6 @@ class SiteTerms:
     demands_secure_sums: bool
     consents: Consents | None
     """``None`` if the site sends no statistics of tables."""
-    is_strict: bool | None = None
-    """The policy's field ``strict``; ``None`` if it is unknown."""
     training: TrainingLimits | None = None
     limits: Mapping[str, int] = field(default_factory=dict)
     """The policy's ``limits`` by their names, such as ``imageSize``."""

@@ -63,8 +63,8 @@ class WorkloadPolicy:
     """The workload's own steps between rounds, which the approval of a job covers."""
     extra_models: ClassVar[tuple[str, ...]] = ()
     """Names for ``builtin:NAME`` in a policy that are not declared as models. A drafted policy lists them."""
-    strict_algorithms: ClassVar[tuple[str, ...]] = ()
-    """The workload's algorithms that a strict policy allows by default. A drafted policy lists them."""
+    drafted_algorithms: ClassVar[tuple[str, ...]] = ()
+    """The workload's algorithms that a drafted policy lists."""
     draft_comment: ClassVar[str | None] = None
     """A comment above ``trainers`` in a drafted policy."""
     explanation: ClassVar[str | None] = None

@@ -66,8 +66,6 @@ def test_an_identifier_stays_one_under_another_name_and_unit():
     assert (table.columns["dose"].kind, list(table.identifiers)) == (Kind.IDENTIFIER, ["dose"])
     with pytest.raises(RefusedError, match="'dose' has identifiers"):
         read(content, Wanted(numeric=frozenset({"dose"}), released=frozenset()), recode=rules)
-    with pytest.raises(RefusedError, match="only its policy may set columns"):
-        read(content, Wanted(trusts_names=False), recode=rules, columns=["mrn", "a"])
 
 
 def test_the_rules_of_a_group_add_to_those_of_the_job():

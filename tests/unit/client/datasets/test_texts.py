@@ -150,16 +150,16 @@ def test_inputs_need_neither_labels_nor_answers_and_keep_their_rows(tmp_path):
 
 
 def offered(path, parameters, *, chosen=(), strict=None):
-    terms = {"columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True, "strict": strict}
+    terms = {"columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True, "strict": strict or {}}
     offer = Offer(own=parameters.keys() - {*chosen}, chosen=chosen, **terms)
     return OfferedData(name="texts", path=str(path), parameters=parameters, offer=offer)
 
 
 def test_a_job_cannot_use_what_a_member_withholds(tmp_path):
     path = jsonl(tmp_path / "a.jsonl", [row | {"name": f"meier{at}"} for at, row in enumerate(NOTES)])
-    assert client(offered(path, LABELLED, chosen=LABELLED.keys())).num_examples == 32
+    assert client(offered(path, LABELLED)).num_examples == 32
     for parameters in ({"text": "name"}, {"text": "note", "label": "name"}):
-        with pytest.raises(RefusedError, match="column 'name' has identifiers"):
+        with pytest.raises(RefusedError, match="only the site's policy may set"):
             client(offered(path, parameters, chosen=parameters.keys()))
     with pytest.raises(DataError, match="no column 'urgent'") as raised:
         client(offered(path, LABELLED | {"ignore": ["urgent"]}))

@@ -63,7 +63,7 @@ class ExampleMember(Member):
         if not (folder / "scans").exists():
             write_pictures(folder / "scans", {"red": 15, "green": 15})
             write_notes(folder / "notes.jsonl")
-        usual = {"strict": True, "statistics": {}, "trainers": MODELS, "bases": [BASE]}
+        usual = {"statistics": {}, "trainers": MODELS, "bases": [BASE]}
         given = usual | {"data": {"scans": SCANS, "notes": NOTES}} | policy
         text = json.dumps({key: value for key, value in given.items() if value is not None})
         (folder / "site.yaml").write_text(text, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""A member with a strict policy and made-up patients, which takes jobs as the client does."""
+"""A member with a policy and made-up patients, which takes jobs as the client does."""
 
 import csv
 import json
@@ -51,7 +51,7 @@ class Member:
         self.folder, self.state = folder, folder / "state" if remembers else None
         self.write(columns or patients())
         data = {"patients": {"name": "table", "path": "rows.csv", **(entry or {})}}
-        text = json.dumps({"strict": True, "data": data, "statistics": {}, **policy})
+        text = json.dumps({"algorithms": ["FedAvg", "Newton", "Study"], "data": data, "statistics": {}, **policy})
         (folder / "site.yaml").write_text(text, encoding="utf-8")
         self.site = read_site(folder / "site.yaml")
 

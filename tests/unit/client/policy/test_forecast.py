@@ -73,7 +73,7 @@ def test_the_forecast_passes_what_the_site_accepts(tmp_path, job):
     assert forecast(member, job) == []
 
 
-@pytest.mark.parametrize("job", [TREES, study("ill ~ age"), LOGISTIC.model_copy(update={"local_steps": 5})])
+@pytest.mark.parametrize("job", [study("ill ~ age"), LOGISTIC.model_copy(update={"local_steps": 5})])
 def test_facts_that_an_offer_lacks_refuse_nothing(job):
     data = {"patients": {"format": "table"}}
     offer = SiteOffer(data=data, trainers=TRAINERS, algorithms=["FedAvg", "Study"], consents=["allowQuantiles"])

@@ -69,7 +69,7 @@ def test_jobs_see_the_columns_after_their_rules(tmp_path):
 @pytest.mark.parametrize(
     ("old", "new", "problem"),
     [
-        ("Policy", "Policy\nstrict: false", "offer needs `strict: true`"),
+        ("Policy", "Policy\nstrict: false", "name any exception that you need"),
         ("unit:", "units:", "offer.weight.units is not known"),
         ("chol:", "AGE:", "'age' is given twice"),
         ('["no", yes]', "[a, b], kind: Number", "cannot have these categories"),

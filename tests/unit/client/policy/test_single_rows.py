@@ -107,13 +107,15 @@ def test_csv_has_no_identifying_label_or_feature_even_without_statistics(tmp_pat
 def test_a_new_name_does_not_hide_an_identifier(tmp_path):
     member = Member(tmp_path, "patient_id", entry={"header": 1, "numeric": ["pulse"]})
     for names in (["dose", "pulse", "ill"], ["pulse", "dose", "ill"]):
-        assert f"column {names[0]!r} has identifiers" in member.answer({"columns": names})
+        assert "only the site may set columns" in member.answer({"columns": names})
 
 
 def test_a_delimiter_does_not_cut_dates_into_numbers(tmp_path):
     member = Member(tmp_path, "seen", entry={"name": "csv"}, has_header=False)
-    assert "another delimiter" in member.answer({"delimiter": "-", "label": 1, "features": ["0"]}, "linear")
-    assert member.answer({"delimiter": ",", "features": ["1"]}) == "accepted"
+    assert "only the site may set delimiter" in member.answer(
+        {"delimiter": "-", "label": 1, "features": ["0"]}, "linear"
+    )
+    assert member.answer({"features": ["1"]}) == "accepted"
 
 
 @pytest.mark.parametrize("entry", [{"numeric": ["visit_date"]}, {"name": "csv", "features": ["visit_date"]}])
@@ -197,7 +199,7 @@ def test_csv_follows_the_rule_on_small_groups_of_a_policy(tmp_path):
     member = Member(tmp_path, "twin", entry={"name": "csv", "testPath": "rows.csv"})
     assert SMALL + "twin" in member.answer({})
     assert SMALL + "twin" in member.answer({"label": "twin"}, "linear")
-    assert Member(tmp_path, "twin", entry={"name": "csv"}, statistics=None).answer({}) == "accepted"
+    assert SMALL + "twin" in Member(tmp_path, "twin", entry={"name": "csv"}, statistics=None).answer({})
 
 
 def test_a_budget_for_records_gives_no_answer_about_small_groups(tmp_path):
@@ -212,7 +214,7 @@ def test_a_guess_at_a_cell_does_not_make_its_row_the_header(tmp_path, name):
     member.file.write_text("".join(f"K-{row},{row * 1.5},{row % 2 if row else 9}\n" for row in ROWS))
     assert member.answer({"label": "K-0"}).replace("k-0", "k-x") == member.answer({"label": "K-x"}) != "accepted"
     if name == "table":
-        assert member.join({"columns": ["K-0", "a", "b"], "heldOut": 0}, "linear").num_examples == len(ROWS)
+        assert "only the site may set columns" in member.answer({"columns": ["K-0", "a", "b"]}, "linear")
     else:
         assert len({member.answer({"label": cell, "features": ["0"]}, "linear") for cell in ("9", "8")}) == 1
 

@@ -39,7 +39,6 @@ def test_a_job_learns_the_classes_but_no_file_and_no_other_column(tmp_path):
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize("is_strict", [True, False])
 @pytest.mark.parametrize(
     ("data", "parameters"),
     [
@@ -58,8 +57,8 @@ def test_a_job_learns_the_classes_but_no_file_and_no_other_column(tmp_path):
         ("notes", {"future": 1}),
     ],
 )
-def test_only_the_site_says_how_examples_are_read(tmp_path, data, parameters, is_strict):
-    answer = ExampleMember(tmp_path, strict=is_strict).answer(tuning(data, parameters))
+def test_only_the_site_says_how_examples_are_read(tmp_path, data, parameters):
+    answer = ExampleMember(tmp_path).answer(tuning(data, parameters))
     assert answer.startswith("data: only the site may set ")
 
 
@@ -92,15 +91,13 @@ def test_a_job_can_neither_name_files_nor_choose_a_part(tmp_path, data):
     assert "job cannot" in ExampleMember(tmp_path).answer(job)
 
 
-def test_a_share_of_none_is_open_only_without_strict(tmp_path):
+def test_a_job_cannot_hold_out_no_examples(tmp_path):
     job = tuning("scans", {"heldOut": 0})
-    assert told(ExampleMember(tmp_path, strict=False), job).rows == 30
     assert ExampleMember(tmp_path).answer(job).startswith("data: only the site may set heldOut")
 
 
-@pytest.mark.parametrize("is_strict", [True, False])
-def test_the_classes_of_a_job_cannot_find_a_rare_one(tmp_path, is_strict):
-    member = ExampleMember(tmp_path, strict=is_strict)
+def test_the_classes_of_a_job_cannot_find_a_rare_one(tmp_path):
+    member = ExampleMember(tmp_path)
     write_pictures(tmp_path / "scans", {"blue": 1})
     guesses = ({}, *({"classes": ["red", "green", guess]} for guess in ("blue", "brown")))
     (answer,) = {member.answer(tuning("scans", each)) for each in guesses}
@@ -167,11 +164,10 @@ def test_a_mistake_in_an_entry_is_an_error_of_the_policy(tmp_path, entry):
         ExampleMember(tmp_path, data={"scans": SCANS | entry})
 
 
-@pytest.mark.parametrize("named", [{"name": "images"}, {}])
-def test_a_trainer_of_the_site_keeps_any_parameters_under_these_names(tmp_path, named):
-    own = {"size": [3], "offer": "all", "classes": {"a": 1}, "ignore": 7, "label": [["x"]]}
-    policy = {"strict": None, "statistics": None, "bases": None, "trainers": [OPENS]}
-    member = ExampleMember(tmp_path, data={"images": {"path": "scans"} | named | own}, **policy)
+def test_a_trainer_of_the_site_keeps_any_parameters_under_these_names(tmp_path):
+    own = {"size": [3], "classes": {"a": 1}, "ignore": 7, "label": [["x"]]}
+    policy = {"statistics": None, "bases": None, "trainers": [OPENS]}
+    member = ExampleMember(tmp_path, data={"images": {"path": "scans"} | own}, **policy)
     job = tuning("images", {"maxPixels": "many"}, trainer=OPENS, settings={"base": "/anything"})
     loaded = member.join(job)
     assert loaded.trainer.data.parameters == own | {"maxPixels": "many"}
@@ -185,9 +181,8 @@ def test_these_names_keep_their_meaning_without_a_policy(tmp_path):
     assert permitted(site, wanted(data={"name": "texts"})).data.name == "csv"
 
 
-@pytest.mark.parametrize("is_strict", [True, False])
-def test_a_trainer_of_the_site_gets_the_data_set_only_under_the_same_rules(tmp_path, is_strict):
-    member = ExampleMember(tmp_path, strict=is_strict, trainers=[LOADS], bases=None)
+def test_a_trainer_of_the_site_gets_the_data_set_only_under_the_same_rules(tmp_path):
+    member = ExampleMember(tmp_path, trainers=[LOADS], bases=None)
     assert told(member, tuning(trainer=LOADS)).rows == 24
     answer = member.answer(tuning("scans", {"maxPixels": 255}, trainer=LOADS))
     assert answer.startswith("data: only the site may set maxPixels")

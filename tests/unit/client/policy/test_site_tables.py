@@ -140,8 +140,6 @@ def test_the_settings_of_the_site_hold_beside_those_of_the_job(offer):
     site = offer(TABLE % ", ignore: [ward], heldOut: 0.3")
     data = permitted(site, asking(ignore=["age"], heldOut=0.3)).data
     assert data.parameters == {"ignore": ["ward", "age"], "heldOut": 0.3}
-    with pytest.raises(RefusedError, match="does not offer the column"):
-        permitted(site, asking(label=" Ward"))
     with pytest.raises(RefusedError, match="heldOut of patients is set by the site"):
         permitted(site, asking(held_out=0))
 

@@ -152,7 +152,10 @@ def test_a_training_is_refused_for_two_nearly_equal_columns(tmp_path):
     columns, job = patients(), training(label="ill", heldOut=0)
     columns["reweighed"] = columns["weight"] + (np.arange(160) == 5)
     assert "together" in Member(tmp_path, columns, trainers=["builtin:logistic"]).answer(job)
-    assert Member(tmp_path, columns, trainers=["builtin:logistic"], strict=False).answer(job) == ACCEPTED
+    assert (
+        Member(tmp_path, columns, trainers=["builtin:logistic"], statistics={"allowSmallGroups": True}).answer(job)
+        == ACCEPTED
+    )
 
 
 @pytest.mark.parametrize("hidden", range(1, 6))

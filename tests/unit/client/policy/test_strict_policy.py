@@ -37,20 +37,36 @@ def masked(formula, **parameters):
     return study(formula, **parameters).model_copy(update={"privacy": privacy})
 
 
-def test_a_formula_needs_strict_and_comes_as_a_tree(tmp_path):
-    with pytest.raises(RefusedError, match=r"strict: true.*--site"):
+def test_a_formula_needs_to_be_listed_and_comes_as_a_tree(tmp_path):
+    with pytest.raises(RefusedError, match="algorithms: 'Study' is not allowed"):
         permitted(NO_SITE, study("ill ~ age"))
-    assert "`strict: true`" in Member(tmp_path, strict=False, algorithms=["Study"]).answer("ill ~ age")
     assert Member(tmp_path, algorithms=["Newton"]).answer("ill ~ age").startswith("algorithms: ")
     text = StrategySettings(name="Study", parameters={"formula": "ill ~ age"})
     assert "only as a tree" in Member(tmp_path).answer(study("ill ~ age").model_copy(update={"algorithm": text}))
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
-def test_a_policy_without_strict_draws_a_warning(tmp_path, caplog, is_strict):
-    Member(tmp_path, strict=is_strict)
-    SiteOptions(file=tmp_path / "site.yaml").read()
-    assert ("add `strict: true`" in caplog.text) != is_strict
+def written(folder, **policy):
+    """Return a member whose policy has only these keys besides its table."""
+    member = Member(folder)
+    document = {"data": {"patients": {"name": "table", "path": "rows.csv"}}, "statistics": {}, **policy}
+    (folder / "site.yaml").write_text(yaml.safe_dump(document), encoding="utf-8")
+    member.site = SiteOptions(file=folder / "site.yaml").read()
+    return member
+
+
+@pytest.mark.parametrize("policy", [{"strict": True}, {"approval": "Policy"}, {"algorithms": ["Study"]}])
+def test_a_policy_allows_the_formulas_that_it_allowed_in_earlier_releases(tmp_path, policy):
+    assert written(tmp_path, **policy).answer("ill ~ age") == ACCEPTED
+
+
+@pytest.mark.parametrize("policy", [{}, {"trainers": ["builtin:cox"]}, {"strict": True, "algorithms": ["FedAvg"]}])
+def test_a_policy_allows_no_formula_unasked(tmp_path, policy):
+    assert written(tmp_path, **policy).answer("ill ~ age").startswith("algorithms: 'Study' is not allowed")
+
+
+def test_a_policy_cannot_switch_the_rules_off(tmp_path):
+    with pytest.raises(SettingsError, match=r"every site is strict.*allowSmallGroups.*allowSimilarRows"):
+        written(tmp_path, strict=False)
 
 
 def test_a_strict_member_needs_a_state_folder(tmp_path):
@@ -115,10 +131,9 @@ def test_a_name_that_matches_nothing_refuses_every_job(tmp_path, rule):
     assert answer.startswith(f"strict: the site's {rule} names unit, ")
 
 
-@pytest.mark.parametrize("settings", [{"strict": False}, {"entry": {"offer": ["age"], "name": "csv"}}])
-def test_an_offer_is_never_without_effect(tmp_path, settings):
+def test_an_offer_is_never_without_effect(tmp_path):
     with pytest.raises(SettingsError, match="offer needs"):
-        Member(tmp_path, **{"entry": {"offer": ["age"]}} | settings)
+        Member(tmp_path, entry={"offer": ["age"], "name": "csv"})
 
 
 def test_only_the_site_recodes(tmp_path):
@@ -134,8 +149,9 @@ def test_a_folder_of_parquet_files_is_a_table(tmp_path):
     table = pa.table(patients() | {"diagnoses": [["a", "b"]] * 160})
     for part in range(2):
         pq.write_table(table.slice(80 * part, 80), tmp_path / "export" / f"part-{part}.parquet")
-    assert Member(tmp_path, entry={"name": None, "path": "export"}).join(study("ill ~ age")).trainer.num_examples == 160
-    released = Member(tmp_path, entry={"name": None, "path": "export"}, trainers=["builtin:logistic"], strict=False)
+    for settings in ({"entry": {"path": "export"}}, {"entry": {"name": None, "path": "export"}, "strict": True}):
+        assert Member(tmp_path, **settings).join(study("ill ~ age")).trainer.num_examples == 160
+    released = Member(tmp_path, entry={"name": None, "path": "export"}, trainers=["builtin:logistic"])
     assert "is a folder" in released.answer(training(label="ill", ignore=["diagnoses"]))
 
 
@@ -187,7 +203,7 @@ def test_the_policy_that_the_coordinator_is_shown_accepts_the_study(tmp_path):
     heading = {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "study"}}
     job = FederatedJob.model_validate(heading | {"spec": spec})
     policy = yaml.safe_load(algorithm_hints(job)[0].partition(": ")[2].replace("FILE", "rows.csv"))
-    assert Member(tmp_path, **{"strict": False, "statistics": None} | policy).answer("ill ~ age") == ACCEPTED
+    assert Member(tmp_path, **{"algorithms": [], "statistics": None} | policy).answer("ill ~ age") == ACCEPTED
     assert join_command(job, "URL").endswith("fedjob-client --site site.yaml")
 
 
@@ -216,9 +232,8 @@ def test_a_guess_at_a_withheld_name_is_answered_like_a_wrong_one(tmp_path, entry
     assert [*told("ward")] == [*told("wing")]
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
-def test_the_position_of_a_withheld_column_does_not_give_its_name(tmp_path, is_strict):
-    member = Member(tmp_path, entry={"ignore": ["ward", "ill"]}, trainers=["builtin:logistic"], strict=is_strict)
+def test_the_position_of_a_withheld_column_does_not_give_its_name(tmp_path):
+    member = Member(tmp_path, entry={"ignore": ["ward", "ill"]}, trainers=["builtin:logistic"])
     for job in (training(label=5), training()):
         assert member.answer(job) == "its table has no usable column at the position of the label; name another"
 

@@ -68,7 +68,6 @@ def test_the_consent_screen_the_check_and_the_audit_log_have_one_list(tmp_path, 
         tmp_path,
         {name: patients()[name] for name in names},
         entry={"name": "table" if is_table else "csv"},
-        strict=is_table,
         trainers=[f"builtin:{model}" for model in ("mlp", "logistic", "cox", "trees")],
         statistics={"allowEventTimes": True, "allowSmallGroups": True},
     )
@@ -99,7 +98,7 @@ def test_the_manual_quotes_the_real_list(tmp_path, page):
     else:
         job = label_job("logistic", "FedAvg")
         report = {"metrics": ["loss", "accuracy"]}
-        member = Member(tmp_path, entry={"name": "csv"}, strict=False, statistics=None, report=report)
+        member = Member(tmp_path, entry={"name": "csv"}, statistics=None, report=report)
     quoted = "\n".join(line.strip() for line in (MANUAL / page).read_text(encoding="utf-8").splitlines())
     assert "\n".join([*consent_lines(job, member.site), "```"]) in quoted
 

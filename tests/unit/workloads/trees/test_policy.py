@@ -29,15 +29,14 @@ def trees(model="trees", naming=BOOSTING, privacy=None, **parameters):
 @pytest.mark.parametrize(
     ("policy", "job", "answer"),
     [
-        ({"trainers": LISTED, "strict": False}, trees(), ACCEPTED),
         ({"trainers": LISTED, "statistics": SINGLE}, trees(), ACCEPTED),
         ({"trainers": LISTED}, trees(privacy=SECURE, classes=2), ACCEPTED),
         ({"trainers": LISTED}, trees(), f"{SMALL}without secure aggregation"),
-        ({"strict": False}, trees(), "trainers: 'builtin:trees' is not allowed here: histograms"),
+        ({}, trees(), "trainers: 'builtin:trees' is not allowed here: histograms"),
         ({"algorithms": ["Boosting"], "statistics": SINGLE}, trees(), "trainers: 'builtin:trees'"),
         ({"trainers": LISTED, "statistics": {"allowQuantiles": False}}, trees(), "statistics.allowQuantiles"),
-        ({"trainers": LISTED, "statistics": None, "strict": False}, trees(), "statistics: the job needs"),
-        ({"trainers": LISTED, "statistics": {"minCell": 20}, "strict": False}, trees(), "statistics.minCell"),
+        ({"trainers": LISTED, "statistics": None}, trees(), "statistics: the job needs"),
+        ({"trainers": LISTED, "statistics": {"minCell": 20}}, trees(privacy=SECURE, classes=2), "statistics.minCell"),
         ({"trainers": [*LISTED, "builtin:logistic"]}, trees("logistic"), "algorithms: Boosting runs only with"),
         ({"trainers": LISTED}, trees(naming={}), "algorithms: the model trees runs only with Boosting"),
     ],
@@ -94,5 +93,5 @@ def test_check_and_approval_say_what_histograms_show(tmp_path, privacy, told):
     assert (summary.count(told), details.count(told)) == (1, 1)
     assert "would refuse" not in shown
 
-    site = Member(tmp_path, trainers=LISTED, strict=False).site
+    site = Member(tmp_path, trainers=LISTED, statistics=SINGLE).site
     assert told in "\n".join(disclosures(site, permitted(site, job)))

@@ -123,7 +123,7 @@ class StudyDrafting(WorkloadDraft):
     def site_instructions(self, data_names: Collection[str]) -> list[str]:
         files = ", ".join(f"{name}: {{name: table, path: FILE}}" for name in sorted(data_names))
         return [
-            f"a site.yaml for this study: {{strict: true, statistics: {{}}, data: {{{files}}}}}",
+            f"a site.yaml for this study: {{algorithms: [Study], statistics: {{}}, data: {{{files}}}}}",
             "`fedjob-client check` with the manifest and that policy shows what a site sends, or what it has to allow",
         ]
 

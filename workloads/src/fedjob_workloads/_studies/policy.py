@@ -1,6 +1,6 @@
 """A site's rules for studies, as far as they need no rows, and the description of a study for the site's people.
 
-A formula can single out a patient, so only a site with a strict policy accepts one. The site never parses a formula's
+A formula can single out a patient, so a site accepts one only if its policy lists Study. It never parses a formula's
 text: it takes the syntax tree that the coordinator's program has built. Sites, the hub and the coordinator's forecast
 load this part; it reads no file.
 
@@ -16,6 +16,7 @@ from pydantic import ValidationError
 from typing_extensions import override
 
 from fedjob_protocol._formula.tree import SITE
+from fedjob_protocol._policy.method_rules import algorithm_objections
 from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTerms
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
@@ -43,13 +44,12 @@ class StudyPolicy(WorkloadPolicy):
     explanation = "tables that describe the patients, regression models and survival curves"
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON})
     extra_models = tuple(sorted(STUDY_FAMILIES, reverse=True))
-    strict_algorithms = (STUDY,)
+    drafted_algorithms = (STUDY,)
 
     @override
     def objections(self, job: ClientConfig, terms: SiteTerms) -> Iterator[Objection]:
-        if terms.is_strict is False:
-            remedy = f"to accept it, write `strict: true` in {terms.policy_in_words}"
-            yield Objection(f"strict: a formula can single out a patient; {remedy}")
+        if STUDY not in terms.algorithms:  # the site does not even read the formula
+            yield from algorithm_objections(job, terms)
             return
         study = _read_study(job)
         if isinstance(study, Objection):

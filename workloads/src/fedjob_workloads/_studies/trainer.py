@@ -46,8 +46,6 @@ from fedjob_workloads._studies.site.table import StudyTable
 class StudyTrainerPart(WorkloadTrainer):
     """The part ``trainer`` of studies."""
 
-    needs_strict_policy = True
-
     @override
     def open_table(self, job: TableJob) -> TableGuard:
         return StudyGuard(StudySource(job))

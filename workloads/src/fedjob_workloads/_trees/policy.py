@@ -36,7 +36,7 @@ _OUTPUTS: Final = OutputGroup[ClientConfig](
         Output(
             name="each node of each tree",
             content=f"The client sends {_HISTOGRAMS}. They [can show single rows](what-leaves.md#boosted-trees).",
-            limits="`minCell` does not limit them. A strict site demands secure aggregation, or `allowSmallGroups`.",
+            limits="`minCell` does not limit them. A site demands secure aggregation, or `allowSmallGroups`.",
             lines=lambda _: [f"for each node of each tree, {_HISTOGRAMS}"],
         ),
     ),
@@ -67,8 +67,7 @@ class TreePolicy(WorkloadPolicy):
             problem = "trees count the values below thresholds that the server chooses"
             remedy = "use another model, or allow that in the site's policy"
             yield Objection(f"statistics.allowQuantiles: {problem}; {remedy}")
-        forbids_small_groups = terms.is_strict and not terms.consents.small_groups
-        if forbids_small_groups and not secure_aggregation(job.privacy):
+        if not terms.consents.small_groups and not secure_aggregation(job.privacy):
             problem = "without secure aggregation, the histograms of trees show single rows of this site"
             remedy = "add spec.privacy.secureAggregation, or state the exception in the site's policy"
             yield Objection(f"statistics.allowSmallGroups: {problem}; {remedy}")

@@ -94,8 +94,7 @@ def _tried(
     job = load_job(config, as_member)
     trainer = job.trainer
     fingerprints = list(_fingerprint_lines(job))
-    if site.strict:
-        guard_rows(site, config, job.context, trainer, state(), is_trial=True)
+    guard_rows(site, config, job.context, trainer, state(), is_trial=True)
     if (lines := workload.check_loaded(config, trainer)) is not None:
         return lines
 
@@ -130,8 +129,7 @@ def surveyed_examples(site: SitePolicy, config: ClientConfig, state: Callable[[]
         disclosure=site.statistics,
     )
     trainer = ExampleTrainer(config, context, BuiltinTrainer.from_context, site.statistics)
-    if site.strict:
-        guard_rows(site, config, context, trainer, state(), is_trial=True)
+    guard_rows(site, config, context, trainer, state(), is_trial=True)
     return trainer
 
 

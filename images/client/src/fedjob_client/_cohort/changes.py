@@ -40,7 +40,7 @@ def freeze(policy: SitePolicy, project: Project, folder: Path, state_dir: Path) 
     finish_withdrawals(folder.parent)
     source = source_of(policy, project.data)
     if source is None:
-        raise DataError(f"the policy offers no table {project.data} under `strict: true`; offer it, and approve again")
+        raise DataError(f"the policy offers no table {project.data}; offer it, and approve again")
     state = read_state(folder)
     order = FreezeOrder(
         project=project,

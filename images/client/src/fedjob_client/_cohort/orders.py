@@ -78,9 +78,9 @@ class CohortOutcome(Message):
 
 
 def source_of(policy: SitePolicy, name: str) -> CohortSource | None:
-    """Return a data set of a policy, or ``None`` unless it is a table of a strict one."""
+    """Return a data set of a policy, or ``None`` unless it is a table."""
     entry = policy.data.get(name)
-    if entry is None or entry.path is None or not policy.strict or declared_format(policy, name) not in (TABLE, CSV):
+    if entry is None or entry.path is None or declared_format(policy, name) not in (TABLE, CSV):
         return None
     return CohortSource(
         path=entry.path,

@@ -35,7 +35,6 @@ class SourceTable:
     """One reading of a source, for a new cohort or a ``stored`` one. Its methods raise `ClientError`."""
 
     def __init__(self, source: CohortSource, stored: Cohort | None = None) -> None:
-        assert source.offer.strict is not None
         self.terms = source.offer.strict
         self._offer = source.offer
         keeps_types = stored is None or stored.origin.keeps_types

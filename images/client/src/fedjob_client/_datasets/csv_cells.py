@@ -122,8 +122,6 @@ def _grid(
     """Return the cells of a file, and the reader's guesses."""
     notes: list[str] = []
     grid = read_grid(path, form, wanted, notes)
-    if guard:
-        guard.check_delimiter(path, grid, form, wanted)
     # A label with a name implies a header, which the reader misses if the names are numbers.
     if grid.names is None and isinstance(settings.label, str) and form.header is None:
         is_named_by_job = guard is not None and "label" in guard.offer.chosen

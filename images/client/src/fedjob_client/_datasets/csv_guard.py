@@ -1,27 +1,24 @@
 """Keep a job from singling out patients in a site's ``csv`` files.
 
-The reader of the data set ``csv`` calls these checks if the site has a policy, and so an `Offer`. They refuse a
-delimiter that would cut identifiers into usable numbers, and columns in which fewer than ``minCell`` patients stand
-out, since a model's update could show their rows. This module imports pyarrow, so import it only after a fork.
+The reader of the data set ``csv`` calls these checks if the site has a policy, and so an `Offer`. They refuse
+columns in which fewer than ``minCell`` patients stand out, since a model's update could show their rows. This module
+imports pyarrow, so import it only after a fork.
 
 ``offer.own`` has the names of the parameters that the site has set, and ``offer.chosen`` those that the job has.
 """
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import NoReturn
 
 import numpy as np
 
 from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.offer import Offer, small_groups_rule
-from fedjob_client._datasets.reading.formats import read_grid
 from fedjob_client._datasets.reading.grid import Grid, distinct
 from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client.data.dataset import Array
-from fedjob_client.errors import DataError, RefusedError
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patients_by_code, patients_of
 
 
@@ -40,18 +37,6 @@ class CsvGuard:
         """The number of training patients with each label, by the label's key."""
         self._is_training_file = True
         """True until `check_examples`, the last check of a file, has seen the first one."""
-
-    def check_delimiter(self, path: Path, grid: Grid, form: FileFormat, wanted: Wanted) -> None:
-        """Refuse a delimiter of the job that cuts cells apart, such as dates into numbers."""
-        if "delimiter" not in self.offer.chosen:
-            return
-        without_delimiter = form.model_copy(update={"delimiter": None})
-        try:
-            guessed = read_grid(path, without_delimiter, wanted, notes=[])
-        except DataError:  # the file needs a delimiter that is never guessed
-            return
-        if len(guessed.columns) > 1 and not guessed.columns[0].equals(grid.columns[0]):
-            raise RefusedError("data: the file seems to have another delimiter; set it in the site's policy")
 
     def check_classes(self, grid: Grid, label: int) -> None:
         """Refuse rare labels, before an error about the job's ``classes`` could tell which they are."""

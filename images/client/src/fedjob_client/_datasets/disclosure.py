@@ -24,7 +24,7 @@ class Disclosure(Message):
     allow_small_groups: bool = False
     """Take part although a class or category has fewer than `min_cell` patients, which a job can then single out."""
     allow_similar_rows: bool = False
-    """With ``strict``: take part although a job's rows differ from an earlier job's by fewer than `min_cell`."""
+    """Take part although a job's rows differ from an earlier job's by fewer than `min_cell`."""
     allow_overlap_with: tuple[str, ...] = Field(default=(), exclude_if=lambda projects: not projects)
     """Projects whose patients and columns may also serve jobs outside them, earlier or later. That can show patients
     of a project's other sites, so list one only after all of them have agreed. Their stewards are told."""

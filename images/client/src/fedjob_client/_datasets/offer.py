@@ -22,7 +22,7 @@ from fedjob_protocol.wire import Message
 
 
 class StrictTerms(Message):
-    """The further terms of a policy with ``strict: true``."""
+    """A policy's terms for the columns of one file, and for the studies on it."""
 
     data: str = ""
     """The policy's name for the file."""
@@ -86,7 +86,7 @@ class Offer(Message):
     """Fewest patients in a class or category."""
     has_custom_trainer: bool
     """True if the job runs a user's trainer, and not a built-in model."""
-    strict: StrictTerms | None = None
+    strict: StrictTerms = StrictTerms()
     is_exception: bool = False
     """True if the steward has granted this job an exception from the rules of its project."""
     last_epoch: int | None = None
@@ -98,16 +98,12 @@ class Offer(Message):
         released: set[str | int] = set(self.columns)
         if self.label_place is not None:
             released.add(self.label_place)
-        job_renames_columns = "columns" in self.chosen
         wanted = replace(
             wanted,
             expected=wanted.expected & self.columns,  # only the site's names help to find the header
             released=frozenset(released),
-            trusts_names=not job_renames_columns,
             last_epoch=self.last_epoch,
         )
-        if self.strict is None:
-            return wanted
         return self.strict.limited(wanted)
 
 

@@ -218,7 +218,7 @@ def _reading_rules(config: ClientConfig) -> dict[str, object]:
     """
     rules = {name: value for name, value in config.data.parameters.items() if name not in TEST_PATHS}
     offer = offer_of(config.data)
-    if not (offer and offer.strict and offer.strict.offered):
+    if not (offer and offer.strict.offered):
         return rules
     may_use = column_filter(config)
     may_use_all = not names_outcome(config)

@@ -6,7 +6,7 @@ policy to a job's mandate. `placement` decides whether a job trains in a pod. No
 in `_tables`.
 
 An *entry* is one item of ``data`` in the policy: a path, and the parameters that the site fixes, its ``model_extra``.
-Its *reader*, or format, is the built-in data set for it, such as ``table``. A *strict* policy may list in an entry's
+Its *reader*, or format, is the built-in data set for it, such as ``table``. A policy may list in an entry's
 ``offer`` the only columns that jobs see; the others are *withheld*. A site's *terms* are the plain facts of its policy.
 
 This folder may import the protocol and `_datasets`, but not NumPy. Start with `admission`.

@@ -1,4 +1,4 @@
-"""Parse the field ``offer`` of a data set in a strict policy: the only columns that jobs see.
+"""Parse the field ``offer`` of a data set in a policy: the only columns that jobs see.
 
 In ``offer: {weight: {unit: kg, from: WT_LB, factor: 0.4536}}``, the unit belongs to the column's *description*, which
 the coordinator sees. The rest is its *rule*, which recodes the site's file and stays at the site.

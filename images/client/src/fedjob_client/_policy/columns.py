@@ -1,11 +1,11 @@
-"""Keep a data set of a strict policy consistent with its ``offer``, the list of the only columns that jobs see.
+"""Keep a data set of a policy consistent with its ``offer``, the list of the only columns that jobs see.
 
 `settled` runs when the policy is read. `narrowed` runs for each approved job, which gets only the columns that were on
 offer at its approval. A column that is not offered is also removed from the entry's other parameters (``model_extra``),
 because a job may see those in an answer or an error message.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from fedjob_client._datasets.disclosure import Disclosure
@@ -14,24 +14,18 @@ from fedjob_client._datasets.reading.options import ColumnRule
 from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format, set_parameters
-from fedjob_client._policy.policy import SiteData, SitePolicy, StrictData
+from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._tables.summary import TABLE, Kind
-
-
-def offered_columns(entry: SiteData) -> Mapping[str, ColumnOffer]:
-    """Return the columns by the names that jobs use; none if the policy does not list them."""
-    return entry.offer if isinstance(entry, StrictData) else {}
 
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
     """Return what the policy states about the columns of a data set, by their keys."""
     entry = site.data[name]
     min_cell = (site.statistics or Disclosure()).min_cell
-    listed = listed_kinds(entry) if offered_columns(entry) else {}
+    listed = listed_kinds(entry) if entry.offer else {}
     return {
-        name_key(column): offer.terms(listed.get(name_key(column)), min_cell)
-        for column, offer in offered_columns(entry).items()
+        name_key(column): offer.terms(listed.get(name_key(column)), min_cell) for column, offer in entry.offer.items()
     }
 
 
@@ -62,20 +56,20 @@ def narrowed(site: SitePolicy, data_name: str, columns: Iterable[str] | None) ->
     data = dict(site.data)
     approved = dict.fromkeys(columns, ColumnOffer())
     entry = data.pop(data_name)
-    # Only a table of a strict policy can be narrowed, and an empty offer would stand for all columns. In any other
-    # case, and if no column is left, the data set is removed.
-    if isinstance(entry, StrictData) and declared_format(site, data_name) == TABLE:
+    # Only a table can be narrowed, and an empty offer would stand for all columns. In any other case, and if
+    # no column is left, the data set is removed.
+    if declared_format(site, data_name) == TABLE:
         if not entry.offer:
             entry = entry.model_copy(update={"offer": approved})
         entry = _limited(entry, set(map(name_key, approved)))
-        if offered_columns(entry):
+        if entry.offer:
             data[data_name] = entry
     return site.model_copy(update={"data": data})
 
 
 def settled(entry: SiteData) -> SiteData:
     """Return an entry whose other parameters agree with its offer; raise `ValueError` if they cannot."""
-    if not (offer := offered_columns(entry)):
+    if not (offer := entry.offer):
         return entry
     parameters = entry.model_extra or {}
     ignored = set(map(name_key, parameters.get("ignore", ())))
@@ -101,7 +95,7 @@ def with_rules(entry: SiteData) -> SiteData:
     """
     rules: dict[Any, Any] = dict((entry.model_extra or {}).get("recode", {}))
     names_by_key = {name_key(name): name for name in rules}
-    for name, column in offered_columns(entry).items():
+    for name, column in entry.offer.items():
         if rule := column.rule():
             name_in_recode = names_by_key.get(name_key(name))
             recode_rule = ColumnRule.model_validate(rules.pop(name_in_recode, {}))
@@ -115,7 +109,7 @@ def with_rules(entry: SiteData) -> SiteData:
 def _limited(entry: SiteData, keys: Collection[str]) -> SiteData:
     """Keep only the columns with these keys: in the offer, and in the parameters that a job may get to see."""
     update: dict[str, Any] = {}
-    for field, columns in {**(entry.model_extra or {}), "offer": offered_columns(entry)}.items():
+    for field, columns in {**(entry.model_extra or {}), "offer": entry.offer}.items():
         if field in ("categorical", "numeric"):
             update[field] = [name for name in columns if name_key(name) in keys]
         elif field in ("offer", "reference"):

@@ -7,7 +7,7 @@ what the site has stated. This runs when a job is admitted, and reads no file.
 from typing import Any, Final
 
 from fedjob_client._datasets.offer import Offer
-from fedjob_client._policy.offers import HELD_OUT, merged_parameters, set_parameters
+from fedjob_client._policy.offers import merged_parameters, set_parameters
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.refusal import refuse
 from fedjob_client._policy.terms import site_terms
@@ -59,8 +59,6 @@ def example_parameters(site: SitePolicy, wanted: ClientConfig) -> dict[str, Any]
     by_job = set_parameters(wanted.data.parameters)
     by_site = set_parameters(site.data[name].model_extra)
     allowed = {"classes", *(_REPEATABLE & by_site.keys())}
-    if by_job.get("heldOut") in HELD_OUT and not site.strict:  # one of the few shares that any job may choose
-        allowed.add("heldOut")
     if forbidden := by_job.keys() - allowed:
         remedy = "move it from the job's parameters to the site's policy"
         raise RefusedError(f"data: only the site may set {min(forbidden)} of {name}; {remedy}")

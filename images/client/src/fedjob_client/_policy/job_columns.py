@@ -19,7 +19,7 @@ from fedjob_protocol.config import ClientConfig, DataConfig
 def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
     """Return the columns that exist for a permitted job; ``None`` if the policy does not list them."""
     offer = offer_of(data)
-    if offer is None or offer.strict is None or offer.strict.offered is None:
+    if offer is None or offer.strict.offered is None:
         return None
     return tuple(sorted(key for key in offer.strict.offered if offer.strict.shows(key)))
 

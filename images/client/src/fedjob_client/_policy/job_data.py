@@ -5,7 +5,7 @@ parameters. The result carries an `Offer`, which tells the reader which paramete
 job. A job's parameters may be guesses about the rows, so the reader must not confirm them.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any, Final
 
 from fedjob_client._datasets.cohort_state import COHORT_FILE, definition_of, read_state
@@ -13,7 +13,6 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._datasets.reading.options import Cell
 from fedjob_client._policy.columns import column_terms, rule_digests
 from fedjob_client._policy.examples import ExampleOffer, class_names, example_parameters
 from fedjob_client._policy.job_columns import check_named
@@ -43,7 +42,7 @@ from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
 
 _FILE_LAYOUT: Final = frozenset({"columns", "delimiter", "decimal", "encoding"})
-"""Parameters that a strict site keeps to itself: it compares the rows of all jobs, so it reads them in one way."""
+"""Parameters that a site keeps to itself: it compares the rows of all jobs, so it reads them in one way."""
 
 
 def check_named_columns(site: SitePolicy, wanted: ClientConfig) -> None:
@@ -80,8 +79,8 @@ def site_data(site: SitePolicy, wanted: ClientConfig) -> DataConfig:
         return _example_data(site, wanted, reader)
 
     fields = {"name": reader, "path": entry.path, "parameters": _file_parameters(site, wanted, reader)}
-    is_strict_file = site.strict and reader in DATA_SETS and entry.path is not None
-    if reader in (CSV, TABLE) or is_strict_file:
+    is_built_in_file = reader in DATA_SETS and entry.path is not None
+    if reader in (CSV, TABLE) or is_built_in_file:
         return OfferedData.model_construct(
             **dict(wanted.data) | fields, offer=_offer(site, wanted), query=query_of(entry)
         )
@@ -93,7 +92,7 @@ def site_data(site: SitePolicy, wanted: ClientConfig) -> DataConfig:
 def _cohort_data(site: SitePolicy, wanted: ClientConfig, project: ProjectMandate) -> DataConfig:
     """Return the frozen rows of a project. No file of the policy is read, not even that of ``testPath``."""
     document = project.document
-    if wanted.data.name != document.data or document.data not in site.data or not site.strict:
+    if wanted.data.name != document.data or document.data not in site.data:
         raise RefusedError(f"project: {document.name} covers only the table {document.data}, while the site offers it")
     state = read_state(project.folder)
     if state and state.definition != definition_of(document):  # the approval of an amendment was interrupted
@@ -123,14 +122,14 @@ def _file_parameters(site: SitePolicy, wanted: ClientConfig, reader: str) -> dic
         raise reserved_error("query", name)
     if reader == CSV:
         check_csv_parameters(name, by_job)
-    if site.strict and reader in (CSV, TABLE):
+    if reader in (CSV, TABLE):
         set_only_by_job = _offer(site, wanted).chosen
         chosen_layout = set_only_by_job & _FILE_LAYOUT
         if chosen_layout:
             raise reserved_error(min(chosen_layout), name)
     if reader != TABLE or site.statistics is None:
         return merged_parameters(name, by_job, by_site)
-    if site.strict and wanted.trainer is None:
+    if wanted.trainer is None:
         # The reader refuses a withheld label like an absent one, so the job cannot tell that the column exists.
         return merged_table_parameters(name, by_job, by_site)
     return table_parameters(name, by_job, by_site)  # the same, but it refuses a withheld label here
@@ -169,10 +168,6 @@ def site_offer_terms(site: SitePolicy, name: str, wanted: ClientConfig | None = 
     by_site = set_parameters(site.data[name].model_extra)
     by_job = set_parameters(wanted.data.parameters) if wanted else {}
     label = by_site.get("event", by_site.get("label"))
-    strict_terms = None
-    if site.strict:
-        withheld = by_site.get("ignore", ())
-        strict_terms = _strict_terms(site, name, withheld, ignored_by_job=by_job.get("ignore"))
     return Offer(
         own=frozenset(by_site),
         chosen=frozenset(by_job.keys() - by_site.keys()),
@@ -180,7 +175,7 @@ def site_offer_terms(site: SitePolicy, name: str, wanted: ClientConfig | None = 
         label_place=label if type(label) is int else None,
         min_cell=_min_cell(site, name),
         has_custom_trainer=wanted is not None and wanted.trainer is not None,
-        strict=strict_terms,
+        strict=_strict_terms(site, name, by_site, by_job),
     )
 
 
@@ -192,12 +187,16 @@ def _columns_named_by_site(by_site: Mapping[str, Any]) -> frozenset[str]:
     return frozenset(map(name_key, names))
 
 
-def _strict_terms(site: SitePolicy, name: str, withheld: Iterable[Cell], ignored_by_job: object) -> StrictTerms:
-    ignored = ignored_by_job if isinstance(ignored_by_job, list) else []
+def _ignored_keys(parameters: Mapping[str, Any]) -> frozenset[str]:
+    ignored = parameters.get("ignore")  # for the site's own trainer, it may mean something else
+    return frozenset(map(name_key, ignored)) if isinstance(ignored, list) else frozenset()
+
+
+def _strict_terms(site: SitePolicy, name: str, by_site: Mapping[str, Any], by_job: Mapping[str, Any]) -> StrictTerms:
     return StrictTerms(
         data=name,
-        withheld=frozenset(map(name_key, withheld)),
-        ignored_by_job=frozenset(map(name_key, ignored)),
+        withheld=_ignored_keys(by_site),
+        ignored_by_job=_ignored_keys(by_job),
         offered=column_terms(site, name) or None,
         trainers=site.trainers,
         allows_site_estimates=allows_site_estimates(site),
@@ -208,11 +207,8 @@ def _min_cell(site: SitePolicy, name: str) -> int:
     """Return the fewest patients that a class or category of a data set must have; 1 is no limit."""
     if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
         return 1
-    if site.statistics is not None:
-        return 1 if site.statistics.allow_small_groups else site.statistics.min_cell
-    if site.strict or site.require.has_secure_rule:
-        return Disclosure().min_cell  # the default
-    return 1
+    limits = site.statistics or Disclosure()
+    return 1 if limits.allow_small_groups else limits.min_cell
 
 
 def _check_generated_size(data: DataConfig) -> None:

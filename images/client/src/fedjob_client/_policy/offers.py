@@ -43,7 +43,7 @@ HELD_OUT: Final = (0, 0.2)
 def declared_format(site: SitePolicy, name: str) -> str:
     """Return the reader that the policy alone gives an entry, or the entry's name if a custom trainer reads it."""
     entry = site.data[name]
-    if site.strict and entry.name is None and getattr(entry, "offer", None):
+    if entry.name is None and entry.offer:
         return TABLE
     extension = PurePath(entry.path or "").suffix
     reader = entry.name or FORMATS.get(extension, name)
@@ -71,7 +71,7 @@ def is_built_in(site: SitePolicy, name: str) -> bool:
     reader = declared_format(site, name)
     if reader not in EXAMPLES:
         return reader in DATA_SETS
-    if site.strict and site.data[name].name is not None:
+    if site.data[name].name is not None:
         return True
     # The entry is meant for ours if the policy allows a built-in model that reads such data.
     models = (trainer.removeprefix(BUILT_IN) for trainer in site.trainers if trainer.startswith(BUILT_IN))
@@ -119,11 +119,8 @@ def _needs_table(wanted: ClientConfig, parameters: Iterable[str]) -> bool:
 
 
 def _format_by_path(site: SitePolicy, name: str, path: str, parameters: Iterable[str]) -> str:
-    """Choose the reader of an entry that names none; raise `RefusedError` for a folder that no reader may open."""
-    is_folder = path.endswith("/") or Path(path).is_dir()
-    # Without strict, the policy may be from a release in which only the site's own trainer could read a folder.
-    may_read_folder = site.strict and site.statistics is not None
-    if is_folder and not (may_read_folder and has_parquet(path)):
+    """Choose the reader of an entry that names none; raise `RefusedError` for a folder."""
+    if _is_folder(path):  # it may be meant only for the site's own trainer
         raise RefusedError(f"data: {name} is a folder; in the site's policy, give a file or the data set's `name`")
     if by_extension := FORMATS.get(PurePath(path).suffix.lower()):
         return by_extension
@@ -132,9 +129,13 @@ def _format_by_path(site: SitePolicy, name: str, path: str, parameters: Iterable
     return TABLE
 
 
-def has_parquet(folder: str) -> bool:
-    """Return whether a folder holds a table in Parquet files."""
-    return Path(folder).suffix.lower() == ".parquet" or any(Path(folder).rglob("*.parquet"))
+def _is_folder(path: str) -> bool:
+    return path.endswith("/") or Path(path).is_dir()
+
+
+def is_parquet_folder(path: str) -> bool:
+    """Return whether a path names a folder that holds a table in Parquet files."""
+    return _is_folder(path) and (Path(path).suffix.lower() == ".parquet" or any(Path(path).rglob("*.parquet")))
 
 
 def set_parameters(parameters: Mapping[str, Any] | None) -> dict[str, Any]:
@@ -183,10 +184,7 @@ def merged_table_parameters(name: str, by_job: Mapping[str, Any], by_site: Mappi
     allowed = {*ANALYSIS, *site_parameters}
     if job_parameters.get("heldOut") in HELD_OUT:
         allowed.add("heldOut")
-    # `columns` renames the file's columns. If the site has rules for some by name, a job could dodge them that way.
-    if site_parameters.keys().isdisjoint({*OUTCOME, "ignore", *_SITE_ONLY}):
-        allowed.add("columns")
-    if forbidden := (job_parameters.keys() & _fields(TABLE)) - allowed:
+    if forbidden := (job_parameters.keys() & parameter_names(TABLE)) - allowed:
         raise reserved_error(min(forbidden), name)
     if repeated := job_parameters.keys() & _SITE_ONLY:
         raise reserved_error(min(repeated), name)
@@ -203,9 +201,10 @@ def merged_table_parameters(name: str, by_job: Mapping[str, Any], by_site: Mappi
 
 def _needs_reader(reader: str, parameters: Iterable[str], *, instead_of: str) -> bool:
     """Return whether one of the parameters is known to ``reader``, but not to the other one."""
-    exclusive = _fields(reader) - _fields(instead_of)
+    exclusive = parameter_names(reader) - parameter_names(instead_of)
     return any(to_camel(parameter) in exclusive for parameter in parameters)
 
 
-def _fields(reader: str) -> set[str]:
+def parameter_names(reader: str) -> set[str]:
+    """Return the parameters of a built-in data set, by their names in a manifest."""
     return set(map(to_camel, DATA_SETS[reader].model_fields))

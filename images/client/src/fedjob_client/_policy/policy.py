@@ -1,8 +1,8 @@
 """The schema of a site's policy, ``site.yaml``: what jobs from another organisation may do with the site's data.
 
-There are three levels. `SitePolicy` serves a client that was started without a file, and allows built-in models.
-`SiteFile` refuses whatever it does not list. `StrictFile` can also list the only columns that jobs see. The manual
-explains each field in ``docs/consortium/policy.md``.
+`SiteFile` refuses whatever it does not list. A client that was started without a file has a plain `SitePolicy`, which
+also allows the built-in models. The rules on rows are the same for both. The manual explains each field in
+``docs/consortium/policy.md``.
 """
 
 import re
@@ -79,19 +79,14 @@ class SiteData(BaseModel):
     """The built-in dataset that reads the file, such as ``table``. All sites of a job need the same one, so it is best
     to state it. By default, the file's extension decides."""
     path: str | None = None
-    """A file or folder relative to the policy, or a URL in an object store. A strict policy may name a database. The
-    parameter ``testPath`` is found in the same way, and otherwise in the current directory."""
-
-
-class StrictData(SiteData):
-    """A data set of a strict policy. In any other, ``offer`` may be a parameter of the site's own trainer."""
-
+    """A file or folder relative to the policy, or the URL of an object store or a database. The parameter ``testPath``
+    is found in the same way, and otherwise in the current directory."""
     offer: ColumnOffers = Field(default={})
-    """With ``strict``: the only columns that jobs see, as a list of names or with a rule for each name. By default,
-    jobs see all columns that are not in ``ignore``."""
+    """The only columns that jobs see, as a list of names or with a rule for each name. By default, jobs see all columns
+    that are not in ``ignore``."""
 
 
-class QueryData(StrictData):
+class QueryData(SiteData):
     """A table in a database. In any other data set, ``query`` may be a parameter of the site's own trainer."""
 
     query: str
@@ -249,12 +244,10 @@ class SitePolicy(Message):
     report: Reported = Reported()
     """The metrics and errors that the server receives."""
     statistics: Disclosure | None = None
-    """The disclosure limits for tables; ``{}`` gives the defaults. Without this key, no statistics leave the site."""
+    """The disclosure limits for tables; ``{}`` gives the defaults. Without this key, no statistics leave the site,
+    and trainings are held to the defaults."""
     require: Required = Required()
     """Secure aggregation or differential privacy, without which the site refuses a job."""
-    strict: StrictBool = False
-    """Accept formulas, and hold every job to the rules on small groups and similar rows. In a file with ``approval``,
-    the default is true."""
     approval: ApprovalMode | None = None
     """In a federation: ``Ask``, the default, lets a person approve each job. ``Policy`` leaves that to the policy."""
     code: Literal["Never", "Ask"] = "Never"
@@ -290,22 +283,16 @@ class SiteFile(SitePolicy):
 
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton")
     """The algorithms that jobs may use, as in ``spec.strategy.name``. ``FedAvg`` stands for every strategy that takes
-    plain updates. With ``strict``, the default also has ``Study``. An upgrade never adds to the default."""
+    plain updates, and ``Study`` allows formulas. With ``approval``, the default also has ``Study``. An upgrade never
+    adds to the default."""
 
     is_complete: ClassVar[bool] = True
 
 
-def strict_algorithms() -> tuple[str, ...]:
-    """Return the algorithms that a strict policy allows unless it lists others."""
-    of_workloads = [name for policy in all_policies() for name in policy.strict_algorithms]
+def drafted_algorithms() -> tuple[str, ...]:
+    """Return the algorithms that a drafted policy lists."""
+    of_workloads = [name for policy in all_policies() for name in policy.drafted_algorithms]
     return (PLAIN_UPDATES, "Newton", *of_workloads)
-
-
-class StrictFile(SiteFile):
-    """A policy with ``strict: true``."""
-
-    data: Mapping[str, StrictData] = Field(default={})
-    algorithms: _Algorithms = Field(default_factory=strict_algorithms)
 
 
 NO_SITE: Final = SitePolicy()

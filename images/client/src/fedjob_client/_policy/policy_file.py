@@ -23,10 +23,10 @@ from typing_extensions import override
 from fedjob_client._datasets.database_urls import is_database_url, source_problem
 from fedjob_client._datasets.parameters import describe, read_parameters
 from fedjob_client._policy.base_list import ListedBase
-from fedjob_client._policy.columns import offered_columns, settled
+from fedjob_client._policy.columns import settled
 from fedjob_client._policy.data_files import is_absent_path
-from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
-from fedjob_client._policy.policy import BUILT_IN, QueryData, SiteData, SiteFile, SitePolicy, StrictFile
+from fedjob_client._policy.offers import declared_format, has_examples, is_built_in, is_parquet_folder, parameter_names
+from fedjob_client._policy.policy import BUILT_IN, QueryData, SiteData, SiteFile, SitePolicy, drafted_algorithms
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._policy.workload import extra_models
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
@@ -106,16 +106,13 @@ def _parsed_once(text: str) -> Any:
 
 
 def _validated(document: Any, file: Path) -> SitePolicy:
-    """Check a parsed file against the schema; raise `SettingsError`. A policy with ``approval`` is strict by default.
+    """Check a parsed file against the schema; raise `SettingsError`.
 
     The schema holds a ``secureAggregation`` that names a federation as ``federationRule``. That name is internal, so
     neither a file nor a message may have it.
     """
     try:
-        site = SiteFile.model_validate(document or {})
-        is_strict_by_default = site.approval is not None and "strict" not in site.model_fields_set
-        if site.strict or is_strict_by_default:
-            site = StrictFile.model_validate(document | {"strict": True})
+        site = SiteFile.model_validate(_spelled_out(document or {}, file))
     except ValidationError as error:
         problem = describe(error, SiteFile).replace("require.federationRule", "require.secureAggregation", 1)
         raise SettingsError(f"{file}: {printable(problem)}") from None
@@ -124,6 +121,34 @@ def _validated(document: Any, file: Path) -> SitePolicy:
         if internal_key in demands:
             raise SettingsError(f"{file}: require.{internal_key} is not known")
     return site
+
+
+def _spelled_out(document: Any, file: Path) -> Any:
+    """Replace ``strict: true`` by the two things that it allows, and that ``approval`` allows too.
+
+    These are formulas, and folders of Parquet files whose entries name no reader. Up to release 0.5.0, the key also
+    switched on the rules on rows, and drafted policies have it.
+    """
+    if not isinstance(document, dict) or not ("strict" in document or document.get("approval")):
+        return document
+    fields = {"algorithms": drafted_algorithms(), **document}
+    if fields.pop("strict", True) is not True:
+        exceptions = "statistics.allowSmallGroups or statistics.allowSimilarRows"
+        raise SettingsError(
+            f"{file}: strict: every site is strict; remove the line, list the algorithms that jobs may use, and name "
+            f"any exception that you need, such as {exceptions}"
+        )
+    if isinstance(fields.get("data"), dict) and fields.get("statistics") is not None:
+        fields["data"] = {name: _with_parquet_reader(entry, file) for name, entry in fields["data"].items()}
+    return fields
+
+
+def _with_parquet_reader(entry: Any, file: Path) -> Any:
+    if not isinstance(entry, dict) or entry.get("name") or not isinstance(path := entry.get("path"), str):
+        return entry
+    is_table = is_parquet_folder(path if url_parts(path) else str(file.parent / path))
+    has_own_parameters = entry.keys() - {"name", "path", "offer"} - parameter_names(TABLE)  # for the site's trainer
+    return entry | {"name": TABLE} if is_table and not has_own_parameters else entry
 
 
 def edited_policy(document: Any, file: Path) -> SitePolicy:
@@ -219,7 +244,7 @@ def _resolved(site: SitePolicy, name: str, file: Path) -> SiteData:
     entry = _with_query(site, name, where)
     parameters = entry.model_extra or {}
     # Without statistics, "table" may be a name that a custom trainer knows.
-    may_be_custom = reader == TABLE and site.statistics is None and not offered_columns(entry)
+    may_be_custom = reader == TABLE and site.statistics is None and not entry.offer
     if is_built_in(site, name) and not may_be_custom:
         read_parameters(DATA_SETS[reader], parameters, where=where, error=SettingsError)
 
@@ -237,11 +262,11 @@ def _with_query(site: SitePolicy, name: str, where: str) -> SiteData:
     """Take a table's ``query`` out of its parameters, which a job may repeat or get to see."""
     entry = site.data[name]
     parameters = entry.model_extra or {}
-    is_table = site.strict and site.statistics is not None and declared_format(site, name) == TABLE
+    is_table = site.statistics is not None and declared_format(site, name) == TABLE
     if not is_database_url(entry.path or "") and not (is_table and "query" in parameters):
         return entry
     if not is_table:
-        raise SettingsError(f"{where}: a database needs `strict: true`, `statistics`, and `name: table` in this entry")
+        raise SettingsError(f"{where}: a database needs `statistics`, and `name: table` in this entry")
     query = parameters.get("query")
     if not entry.path or not isinstance(query, str) or not query.strip():
         example = f"--set 'data.{name}.query=SELECT …'"
@@ -252,19 +277,14 @@ def _with_query(site: SitePolicy, name: str, where: str) -> SiteData:
 
 def _check_offer(site: SitePolicy, name: str, where: str) -> None:
     """Refuse a list of offered columns that would have no effect, while its owner believes that it hides the rest."""
-    entry = site.data[name]
     reader = declared_format(site, name)
-    if site.strict:
-        has_offer = bool(offered_columns(entry))
-    else:  # a custom trainer may have a parameter of that name
-        has_offer = "offer" in (entry.model_extra or {}) and is_built_in(site, name)
-    if not has_offer:
+    if not site.data[name].offer:
         return
     if has_examples(site, name):
         problem = f"of {reader}, jobs see only the columns that the entry names, such as label"
         raise SettingsError(f"{where}: {problem}; remove offer")
-    if not site.strict or reader != TABLE:
-        raise SettingsError(f"{where}: offer needs `strict: true`, and `name: table` in this entry")
+    if reader != TABLE:
+        raise SettingsError(f"{where}: offer needs `name: table` in this entry")
 
 
 def _check_urls(entry: SiteData, folder: Path, where: str) -> None:

@@ -22,7 +22,6 @@ def site_terms(site: SitePolicy) -> SiteTerms:
         record_privacy=frozenset(site.require.record_privacy),
         demands_secure_sums=demands_secure_sums(site),
         consents=None if site.statistics is None else site_consents(site),
-        is_strict=site.strict,
         training=training_limits(site),
         limits=site.limits.model_dump(by_alias=True, exclude_none=True),
     )

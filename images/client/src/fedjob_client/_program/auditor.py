@@ -106,7 +106,7 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
 
     if loaded.table is not None and awaits_clearance(loaded.table):  # the table is closed, so go by the job
         offer = loaded.table.table_source.offer
-        if offer and offer.strict and offer.strict.offered:
+        if offer and offer.strict.offered:
             subject["columns"] = sorted(filter(column_filter(asked), offer.strict.offered))
         return subject
     workload_columns = trainer_part_of(asked).audited_columns(loaded.trainer)

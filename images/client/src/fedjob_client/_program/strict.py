@@ -1,7 +1,7 @@
-"""Hold a loaded job to the rules of a strict site that reach across jobs and data sets.
+"""Hold a loaded job to the rules of a site that reach across jobs and data sets.
 
-The sums of two jobs whose rows differ by one patient show that patient. So a site with ``strict: true`` keeps a
-history, and refuses a set of rows that is nearly equal to an earlier one. The client calls `guard_rows` whenever it has
+The sums of two jobs whose rows differ by one patient show that patient. So a site keeps a history,
+and refuses a set of rows that is nearly equal to an earlier one. The client calls `guard_rows` whenever it has
 created a job's trainer. A *trial* compares with the history, but adds nothing.
 """
 
@@ -54,7 +54,7 @@ def guard_rows(
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
     offer = offer_of(config.data)  # the site's conditions for these data
     limits = site.statistics or Disclosure()
-    if offer is None or offer.strict is None:
+    if offer is None:
         return
     has_differential_privacy = record_demand(config) is not None
     if has_differential_privacy:  # a refusal would tell what the noise hides

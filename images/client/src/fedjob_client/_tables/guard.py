@@ -2,7 +2,7 @@
 
 The policy has already accepted the job's settings. `TableTrainer` calls the checks that need rows at three moments:
 
-1. `TableGuard.check_file`, first of all, if the policy has ``strict: true``.
+1. `TableGuard.check_file`, first of all, at a site.
 2. `TableGuard.check_on_joining`, at a member, before it has sent anything. This uses the site's own categories.
 3. `TableGuard.check_model`, whenever a model arrives with another preparation. The server writes that and need not
    follow the survey, so the rules are applied again.
@@ -147,7 +147,7 @@ class TableGuard:
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
         """At a strict site, refuse columns of which some weighted sum is zero in all but a few patients."""
         offer = self.source.offer
-        if offer is None or offer.strict is None:
+        if offer is None:
             return
 
         def inputs_of(block: slice) -> Array:

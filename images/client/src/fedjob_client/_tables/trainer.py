@@ -93,7 +93,7 @@ class TableTrainer:
             self.num_examples = 1
             return
         offer = self.table_source.offer
-        if offer and offer.strict:
+        if offer:
             self._guard.check_file(offer, offer.strict)
         if config.role is Role.EVALUATOR:
             self.site  # noqa: B018 - reading the table now reports its errors at the start
@@ -123,7 +123,7 @@ class TableTrainer:
         """Open the table anew, with the rules that a clearance leaves to each site. Raises `ClientError`."""
         guard = self._open(replace(self._job, clearance=clearance))
         source = guard.source
-        if source.offer and source.offer.strict:
+        if source.offer:
             guard.check_file(source.offer, source.offer.strict)
         source.site.design = source.site.design.model_copy(update={"clearance": clearance})
         if not clearance.is_pooled and not clearance.is_exception:

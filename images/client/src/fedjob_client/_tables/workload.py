@@ -55,8 +55,6 @@ class WorkloadTrainer:
     """The class that reads a file given only the model's name, as `fedjob partition` does."""
     has_costly_factory: ClassVar[bool] = False
     """True if `factory` may download files. `fedjob survey` then calls it once for all clients."""
-    needs_strict_policy: ClassVar[bool] = False
-    """True if `fedjob_client.testing.simulate` has to give its members a policy with ``strict: true``."""
 
     def factory(self, config: ClientConfig) -> TrainerFactory:
         """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""

@@ -33,8 +33,8 @@ def joined(folder, data, *settings, base=(BASE,)):
 
 def test_a_folder_is_offered_with_its_common_classes(folder):
     write_pictures(folder / "scans", {"blue": 4})
-    site, offer, consent = joined(folder, "scans=scans/")
-    assert (site.strict, offer.trainers, offer.bases) == (True, ("builtin:image-classifier",), (BASE,))
+    _, offer, consent = joined(folder, "scans=scans/")
+    assert (offer.trainers, offer.bases) == (("builtin:image-classifier",), (BASE,))
     assert (offer.data["scans"].format, offer.data["scans"].classes) == ("images", ("green", "red"))
     for line in ("classes: green, red", f"bases: {BASE}", "every job is refused, since some class has fewer than 5"):
         assert line in consent

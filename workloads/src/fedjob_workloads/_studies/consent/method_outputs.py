@@ -23,7 +23,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
     Output(
         name="`model: negbin`",
         content="The client also sends the log-likelihood of the dispersion, with its derivatives.",
-        limits="`strict`",
+        limits="the rules on formulas",
         lines=lines_of(sent.dispersion),
     ),
     Output(
@@ -33,7 +33,7 @@ METHOD_OUTPUTS: Final[tuple[Output[StudyAtSite], ...]] = (
             "their derivatives. It does so for all rows, and for each level of a factor that interacts with the "
             "treatment. With `strata(.site)`, it predicts with its own intercept, and adds its share of the errors."
         ),
-        limits="`strict` applies. Risks from a Cox model need `allowEventTimes` or a wide `timeGrid`.",
+        limits="The rules on formulas apply. Risks from a Cox model need `allowEventTimes` or a wide `timeGrid`.",
         lines=lines_of(sent.effect, sent.own_intercept, sent.adjusted_curves),
     ),
     Output(

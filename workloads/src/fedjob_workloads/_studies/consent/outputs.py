@@ -49,7 +49,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "kinds of the variables, whether the words in the formula are common values, and your consents."
             ),
             limits=(
-                "[`strict`](disclosure.md#formulas-and-subsets) applies. The numbers of missing values and of "
+                "[Rules on formulas](disclosure.md#formulas-and-subsets) apply. The numbers of missing values and of "
                 "excluded rows are exact."
             ),
             lines=lines_of(sent.counts, sent.flags),
@@ -74,7 +74,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "sends the products of the scores and the number of clusters. For a random intercept, it sends "
                 "your likelihood and its derivatives. For a Poisson model, it sends Pearson's statistic."
             ),
-            limits="`strict`, `maxParameterRatio`",
+            limits="the rules on formulas, `maxParameterRatio`",
             lines=lines_of(sent.before_fit, sent.own_start, sent.fit, sent.robust_errors, sent.random_intercept),
         ),
         Output(
@@ -84,7 +84,7 @@ OUTPUTS: Final = OutputGroup[StudyAtSite](
                 "is too small for a curve. With `strata(.site)`, the fit and its tests need only sums over all "
                 "rows, and no event times."
             ),
-            limits="`strict`",
+            limits="the rules on formulas",
             lines=lines_of(sent.follow_up, sent.log_rank_within_sites),
         ),
         Output(

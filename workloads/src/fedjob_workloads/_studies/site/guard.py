@@ -1,6 +1,6 @@
 """Decide from a site's rows whether it takes part in a study.
 
-A site that has a policy accepts a study only if that is strict. Its `StrictRules` then run at three moments:
+Its `StrictRules` run at three moments:
 
 1. ``screen`` checks the formula's expressions while the table is read, before any of them can fail on a row.
 2. ``check`` checks the columns of the model, before the site has sent anything.

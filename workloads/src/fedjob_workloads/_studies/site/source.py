@@ -50,7 +50,7 @@ class StudySource(TableSource):
         if is_started_by_job:
             self.limits = self.limits.model_copy(update={"min_rows": 0, "min_cell": 1})
         self.strict_rules: StrictRules | None = None
-        if self.offer and self.offer.strict:
+        if self.offer:
             settings = table_settings(self.config.data)
             if self.clearance and (self.clearance.is_pooled or self.clearance.is_exception):
                 self.strict_rules = ClearedRules(self.offer, self.limits, settings, self.clearance)
@@ -105,7 +105,7 @@ class StudySource(TableSource):
         return Consent(
             min_cell=min_cell,
             event_times=self.limits.allow_event_times,
-            site_estimates=self.offer.strict is not None and self.offer.strict.allows_site_estimates,
+            site_estimates=self.offer.strict.allows_site_estimates,
             quantiles=self.limits.allow_quantiles,
             is_masked=is_masked,
             clearance=self.clearance,

@@ -1,4 +1,4 @@
-"""The rules by which a site with ``strict: true`` refuses a study, given its rows.
+"""The rules by which a site refuses a study, given its rows.
 
 They run while the client loads the job, before anything about the rows has left. A study needs enough patients, few
 enough parameters, the outcome that the policy fixes, and no dates. It may form no *small group*, one with fewer
@@ -154,7 +154,7 @@ class StrictRules:
 
     def _check_choice_of_sites(self, selection: Selection) -> None:
         """Ask for the consent also where no row is analysed, since the total without a site shows its part too."""
-        is_allowed = self.offer.strict is not None and self.offer.strict.allows_site_estimates
+        is_allowed = self.offer.strict.allows_site_estimates
         if omitting_sites(selection.parameters) and not is_allowed:
             raise RefusedError("; ".join(site_estimate_refusals(selection, with_baseline=False)))
 
@@ -162,7 +162,7 @@ class StrictRules:
         """If the study names no model, infer it from this site's outcome, and refuse it unless the policy lists it."""
         formula = frame.selection.formula
         parameters = frame.selection.parameters
-        if self.offer.strict and parameters.model is None and formula.time is None:
+        if parameters.model is None and formula.time is None:
             outcome = frame.values[formula.outcome.key]
             has_events = outcome.kind != "Number" or parameters.positive or np.isin(outcome.data, (0, 1)).all()
             refuse(model_objections(self.offer.strict.trainers, "logistic" if has_events else "linear"))

@@ -291,7 +291,7 @@ class StudyTable(SiteTable):
     def _stated_factors(self) -> frozenset[str]:
         """The columns that ``data.parameters`` or the site's offer make factors, whatever the formula says."""
         keys = column_keys([*self.settings.categorical, *self.settings.reference])
-        if self._offer and self._offer.strict:
+        if self._offer:
             keys |= column_keys(self._offer.strict.categorical)
         return keys
 

@@ -121,8 +121,9 @@ class Records:
         file_keys = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
         self._all_keys = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
         """The key of each column after renaming; empty for one whose name a renamed column has taken."""
-        strict = offer.strict if offer else None
-        self.keys = [key for key in self._all_keys if key not in self._ignored and (not strict or strict.shows(key))]
+        self.keys = [
+            key for key in self._all_keys if key not in self._ignored and (not offer or offer.strict.shows(key))
+        ]
         """The keys of the columns that the job may use."""
 
     def _read(self, source: Path | bytes, nested: Iterable[str]) -> Grid:

@@ -49,11 +49,6 @@ _XLS: Final = b"\xd0\xcf\x11\xe0"
 
 def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     """Return the cells of a file, and add the guesses to ``notes``; raise `DataError` without the file's name."""
-    form = settings
-    if settings.columns and not wanted.trusts_names:
-        # These names are the job's, and could be chosen to make a patient's row pass for the header. So the file is
-        # read with numbers in their place, and `tidied` applies them afterwards.
-        form = settings.model_copy(update={"columns": tuple(range(len(settings.columns)))})
     # The names that `recode` gives as `from` help to find the header; a number there is a position.
     renamed_keys = {name_key(rule.source) for rule in settings.recode.values() if isinstance(rule.source, str)}
     wanted = replace(wanted, expected=wanted.expected | {key for key in renamed_keys if not key.isdecimal()})
@@ -61,7 +56,7 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
         if isinstance(source, Path) and source.is_dir():
             grid = read_folder(source, wanted)
         else:
-            grid = _read_file(source, form, wanted, notes)
+            grid = _read_file(source, settings, wanted, notes)
         grid = _without_empty_rows(grid)
         grid = without_margins(grid, settings, notes)  # units and totals
         return tidied(grid, settings, notes)

@@ -70,8 +70,6 @@ class Grid:
     """Returns the line of a row in the file."""
     suggests_commas: bool = False
     """True if the file looks as if it was saved where decimal commas are usual."""
-    names_in_file: Sequence[str] | None = None
-    """The names before ``data.parameters.columns`` replaced them."""
     facts: Mapping[int, _Facts] = field(default_factory=dict)
     patients: Array | None = None
     """A hash of each row's patient, if some have several rows. A value then counts once for each patient."""
@@ -152,7 +150,7 @@ def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
         used = list(range(start, end))
     grid = replace(grid, names=names and [names[at] for at in used], columns=[grid.columns[at] for at in used])
     facts = {place: grid.facts[old_place] for place, old_place in enumerate(used) if old_place in grid.facts}
-    grid = replace(grid, names_in_file=grid.names, facts=facts)
+    grid = replace(grid, facts=facts)
     has_guessed_header = names is not None and settings.header is None
     if declared is not None and has_guessed_header:
         notes.append("the file has a header, which is used instead of data.parameters.columns (data.parameters.header)")

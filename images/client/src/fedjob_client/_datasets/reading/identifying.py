@@ -10,7 +10,6 @@ judges such columns here, without the job's settings. Exempt are the released co
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 from fedjob_client._datasets.reading.columns import Columns
@@ -38,24 +37,15 @@ def refuse_identifying(
     """
     if wanted.released is None:
         return
-    if wanted.trusts_names:
-        site_grid = grid
-        readers = [Columns(grid, form, notes=[])]
-    else:
-        # The job has renamed the columns. Names affect the kind, so a column has to pass under both of its names.
-        site_grid = replace(grid, names=grid.names_in_file)
-        readers = [Columns(site_grid, form, notes=[]), Columns(grid, form, notes=[])]
+    reader = Columns(grid, form, notes=[])
     for place in places:
-        if _is_released(site_grid, place, wanted.released):
+        if _is_released(grid, place, wanted.released):
             continue
-        for reader in readers:
-            kind = _inferred_kind(reader, grid, place, wanted)
-            if kind in _IDENTIFYING_CONTENTS:
-                content = _IDENTIFYING_CONTENTS[kind]
-                raise RefusedError(
-                    f"data: column {grid.name(place)!r} has {content}, which a job cannot use; leave it out, or, if it "
-                    f"has none, name it in {' or '.join(lists)} in the site's policy"
-                )
+        if content := _IDENTIFYING_CONTENTS.get(_inferred_kind(reader, grid, place, wanted)):
+            raise RefusedError(
+                f"data: column {grid.name(place)!r} has {content}, which a job cannot use; leave it out, or, if it "
+                f"has none, name it in {' or '.join(lists)} in the site's policy"
+            )
 
 
 def with_names_as_identifiers(grid: Grid, places: Iterable[int], form: FileFormat, wanted: Wanted) -> Grid:

@@ -126,9 +126,6 @@ class Wanted:
     """Columns whose lists and objects are read as JSON."""
     released: frozenset[str | int] | None = None
     """If set, only columns with these keys or positions may be used although they seem to identify rows."""
-    trusts_names: bool = True
-    """False if a job, and not the site, has set `FileFormat.columns`. Those names then do not help to find the header,
-    and cannot hide that a column has identifiers."""
     allows_short_rows: bool = False
     """True if rows of a text file may end early, because the caller refuses empty cells in the columns that it uses."""
     allows_idle_rules: bool = False

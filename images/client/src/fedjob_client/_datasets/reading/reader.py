@@ -13,7 +13,6 @@ import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -27,7 +26,7 @@ from fedjob_client._datasets.split_column import given_split
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, UNUSABLE, Kind
+from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.reading.grid import Grid
@@ -90,19 +89,14 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     grid = with_names_as_identifiers(grid, places.values(), settings, wanted)
     grid = _as_offered(grid, places, settings, wanted)
 
-    # A job must not make an identifier usable: neither by declaring its kind, nor by renaming it.
+    # A job must not make an identifier usable by declaring its kind.
     kinds = dict.fromkeys(wanted.numeric, Kind.NUMBER) | dict.fromkeys(wanted.categorical, Kind.CATEGORY)
-    refuse_identifiers = partial(
-        refuse_identifying, grid, form=settings, wanted=wanted, lists=("categorical", "numeric")
-    )
-    refuse_identifiers(place for key, place in places.items() if key in kinds)
+    declared_places = (place for key, place in places.items() if key in kinds)
+    refuse_identifying(grid, declared_places, settings, wanted, ("categorical", "numeric"))
+
     cells = Columns(grid, settings, notes, wanted.cell_remedy)
     typed_columns = cells.read_all({place: kinds.get(key) for key, place in places.items()})
     columns = dict(zip(places, typed_columns, strict=True))
-    if not wanted.trusts_names:
-        refuse_identifiers(
-            places[key] for key, column in columns.items() if key not in kinds and column.kind not in UNUSABLE
-        )
     for key, place in places.items():
         if key in wanted.dates and columns[key].kind is Kind.DATE:
             columns[key] = replace(columns[key], days=cells.days(place))

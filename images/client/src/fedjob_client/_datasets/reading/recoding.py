@@ -37,9 +37,6 @@ _DECIMAL_COMMA: Final = re.compile(r"-?\d+,(?P<decimals>\d+)")
 
 def recoded(grid: Grid, settings: FileFormat, wanted: Wanted, notes: list[str]) -> Grid:
     """Return the grid with the names and values that the job sees; raise `ClientError`."""
-    job_renames_columns = not wanted.trusts_names
-    if settings.recode and job_renames_columns:  # new names would turn the site's rules to other columns
-        raise RefusedError("data: the site recodes this table, so only its policy may set columns")
     rules = _by_place(grid, settings.recode, wanted)
     grid = _with_stated_numbers(grid, rules, wanted)
     labelled_places = [place for place, facts in grid.facts.items() if facts.labels]

@@ -16,7 +16,7 @@ from fedjob_client._datasets.parameters import first_error
 from fedjob_client._federation.offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_client._federation.offer.row_counts import published_rows
 from fedjob_client._federation.offer.withholding import patient_warnings, without_personal_values
-from fedjob_client._policy.columns import column_terms, offered_columns
+from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.data_files import is_absent_path
 from fedjob_client._policy.examples import class_names
 from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
@@ -118,7 +118,7 @@ def _data_set(policy: SitePolicy, name: str, rows: int | None, *, is_unavailable
     entry = policy.data[name]
     columns = tuple(
         OfferedColumn(name=column, kind=terms.kind, unit=terms.unit, categories=terms.categories)
-        for column, terms in zip(offered_columns(entry), column_terms(policy, name).values(), strict=True)
+        for column, terms in zip(entry.offer, column_terms(policy, name).values(), strict=True)
     )
     label = None
     classes = None

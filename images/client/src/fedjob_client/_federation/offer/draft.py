@@ -1,4 +1,4 @@
-"""Draft a strict policy from a site's files, for ``fedjob-client join`` and ``fedjob-client offer --data``.
+"""Draft a policy from a site's files, for ``fedjob-client join`` and ``fedjob-client offer --data``.
 
 The draft offers the columns with numbers or categories, and leaves out identifiers, dates and free text. The owner's
 changes win over anything that is drafted. Nothing is stored here.
@@ -23,16 +23,15 @@ from fedjob_client._federation.offer.profiles import NPZ, FileProfile, read_prof
 from fedjob_client._federation.offer.warnings import description, in_policy_terms
 from fedjob_client._federation.offer.yaml_text import Document, is_offer, rewritten
 from fedjob_client._policy.column_offer import by_name
-from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.offers import (
     EXAMPLES,
     OUTCOME,
     declared_format,
     has_examples,
-    has_parquet,
+    is_parquet_folder,
     set_parameters,
 )
-from fedjob_client._policy.policy import BUILT_IN, SitePolicy, strict_algorithms
+from fedjob_client._policy.policy import BUILT_IN, SitePolicy, drafted_algorithms
 from fedjob_client._policy.policy_file import check_record_rules, edited_policy, parse_policy
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
@@ -49,9 +48,6 @@ _TEMPLATE: Final = f"""\
 # Edit it here, or with `fedjob-client set KEY=VALUE`; the agent needs no restart.
 # `fedjob-client offer` shows what the coordinator sees.
 
-# Refuse analyses that could single out a patient.
-strict: true
-
 # With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
 require: {{}}
 
@@ -65,7 +61,7 @@ data: {{}}
 
 # The models and methods that jobs may use. FedAvg stands for all that take plain updates.
 {_WORKLOAD_COMMENTS}trainers: []
-algorithms: [{", ".join(strict_algorithms())}]
+algorithms: [{", ".join(drafted_algorithms())}]
 
 statistics:
   # Fewest patients who must have a value before it is named.
@@ -167,7 +163,7 @@ def with_data(
         profiles |= read_profiles(policy, {_data_name(change) for change in proposals})
 
     for name in added:
-        _check_is_strict(policy, name)
+        _check_has_statistics(policy, name)
         if name in profiles:
             entry = _drafted(name, document["data"][name], profiles[name], is_whole=name in with_whole_offer)
             entry = with_classes(entry, profiles[name])
@@ -250,7 +246,7 @@ def _with_folders(value: Any, *, is_folder: bool) -> Any:
 def _format(path: str) -> str | None:
     """Guess whether a path has a table or arrays; ``None`` for a folder of something else."""
     if path.endswith("/") or Path(path).is_dir():
-        return TABLE if has_parquet(path) else None
+        return TABLE if is_parquet_folder(path) else None
     return NPZ if PurePath(path).suffix.lower() == ".npz" else TABLE
 
 
@@ -284,10 +280,10 @@ def _sets_whole_offer(change: Change) -> bool:
     return sets_whole_entry or is_offer(change.path)
 
 
-def _check_is_strict(policy: SitePolicy, name: str) -> None:
+def _check_has_statistics(policy: SitePolicy, name: str) -> None:
     sends_summaries = declared_format(policy, name) == TABLE or policy.data[name].name in EXAMPLES
-    if sends_summaries and not (policy.strict and policy.statistics):
-        raise SettingsError(f"the offer of {name} needs a strict policy; add --set strict=true --set statistics={{}}")
+    if sends_summaries and policy.statistics is None:
+        raise SettingsError(f"the offer of {name} needs statistics in the policy; add --set statistics={{}}")
 
 
 def _proposals(policy: SitePolicy, profiles: Mapping[str, FileProfile], declined: Iterable[Change]) -> list[Change]:
@@ -315,7 +311,7 @@ def _requested(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[
 
     Otherwise the site could take them for identifiers, and keep them from jobs.
     """
-    offered = {*map(name_key, offered_columns(policy.data[name]))}
+    offered = {*map(name_key, policy.data[name].offer)}
     suspect = (column for key, column in profile.columns.items() if key in offered and column.caution)
     if requested := [column.name for column in suspect if column.kind is Kind.CATEGORY]:
         listed = set_parameters(policy.data[name].model_extra).get("categorical", ())

@@ -23,7 +23,6 @@ from fedjob_client._federation.offer.profiles import FileProfile, read_profiles
 from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
 from fedjob_client._federation.offer.yaml_text import comments, is_offer, rewritten
 from fedjob_client._policy.column_offer import ColumnOffer
-from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.policy_file import read_document
 from fedjob_client.errors import ClientError, DataError, SettingsError
@@ -89,7 +88,7 @@ class PolicyEditor:
                 continue
             _, data_name, _, column_name = path
             with suppress(ClientError, KeyError):  # the former policy may be invalid, or lack the column
-                former = offered_columns(self._folder.policy().data[data_name])[column_name]
+                former = self._folder.policy().data[data_name].offer[column_name]
                 if former.values:
                     continue
                 change = Change((*path, "categories"), _renamed_categories(column) or None)
@@ -146,7 +145,7 @@ def _check_stays_listed(policy: SitePolicy, changes: Iterable[Change]) -> None:
             continue
         _, data_name, _ = change.path  # data.NAME.offer
         entry = policy.data.get(data_name)
-        if entry is not None and not offered_columns(entry):
+        if entry is not None and not entry.offer:
             remedy = f"to withdraw the data set, use --unset {dotted_key('data', data_name)}"
             raise SettingsError(f"without {change.key}, jobs could use all columns; {remedy}")
 
@@ -161,7 +160,7 @@ def _check_fit(policy: SitePolicy, name: str, profile: FileProfile | None) -> No
         return
     entry = policy.data[name]
     parameters = entry.model_extra or {}
-    named = [*offered_columns(entry), *parameters.get("ignore", ())]
+    named = [*entry.offer, *parameters.get("ignore", ())]
     if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
         _check_not_renamed(policy, name, profile, lacking[0])
         remedy = "correct the name, or in the same command set its `from` or --unset it"
@@ -174,7 +173,7 @@ def _check_not_renamed(policy: SitePolicy, name: str, profile: FileProfile, key:
     if not renamed:
         return
     remedy = f"remove the old name from {dotted_key('data', name, 'ignore')}"
-    for offered in offered_columns(policy.data[name]):
+    for offered in policy.data[name].offer:
         if name_key(offered) == key:
             remedy = f"add --unset {shlex.quote(dotted_key('data', name, 'offer', offered))}"
     raise DataError(f"nothing was changed: column {key!r} is renamed to {renamed[0].name!r} by `from`; {remedy}")
@@ -186,7 +185,7 @@ def _columns_with(policy: SitePolicy, changes: Iterable[Change], *fields: str) -
     for change in changes:
         match change.path:
             case ("data", data_name, "offer", typed_name, field) if field in fields and data_name in policy.data:
-                for name, column in offered_columns(policy.data[data_name]).items():
+                for name, column in policy.data[data_name].offer.items():
                     if name_key(name) == name_key(typed_name):
                         columns["data", data_name, "offer", name] = column
             case _:

@@ -13,7 +13,7 @@ from fedjob_client._federation.offer.changes import Change, dotted_key
 from fedjob_client._federation.offer.profiles import FileProfile
 from fedjob_client._federation.offer.yaml_text import Document
 from fedjob_client._policy.examples import TEXT_COLUMNS
-from fedjob_client._policy.offers import EXAMPLES, declared_format, has_parquet, set_parameters
+from fedjob_client._policy.offers import EXAMPLES, declared_format, is_parquet_folder, set_parameters
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -56,7 +56,7 @@ def example_format(name: str, path: str, changes: Sequence[Change]) -> str | Non
         return IMAGES
     files = (file for _, _, names in os.walk(path) for file in names if not file.startswith("."))
     has_images = Path(path).is_dir() and any(file.lower().endswith(_IMAGE_SUFFIXES) for file in files)
-    return IMAGES if has_images and not has_parquet(path) else None
+    return IMAGES if has_images and not is_parquet_folder(path) else None
 
 
 def check_named_texts(policy: SitePolicy, name: str) -> None:

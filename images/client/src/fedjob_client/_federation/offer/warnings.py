@@ -18,7 +18,6 @@ from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile,
 from fedjob_client._federation.offer.withholding import patient_warnings
 from fedjob_client._federation.offer.yaml_text import flow
 from fedjob_client._policy.column_offer import ColumnOffer
-from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
 from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in, set_parameters
 from fedjob_client._policy.policy import SitePolicy
@@ -59,7 +58,7 @@ class DataWarnings:
     def of(self, profile: FileProfile | None) -> Iterator[str]:
         """Yield a line for each warning, given the profile of the file if it was read."""
         data_format = declared_format(self.policy, self.name)
-        offer = offered_columns(self.policy.data[self.name])
+        offer = self.policy.data[self.name].offer
         if not is_built_in(self.policy, self.name):
             remedy = f"name its format, as in {self._set_in_entry('mnist', 'name')}, or list your trainer in trainers"
             yield f"the policy does not say how it is read; {remedy}"

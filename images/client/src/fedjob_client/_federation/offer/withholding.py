@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._federation.offer.changes import dotted_key
 from fedjob_client._federation.offer.profiles import ColumnProfile, FileProfile
-from fedjob_client._policy.columns import offered_columns
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._tables.summary import Kind
@@ -30,7 +29,7 @@ def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Ite
         yield f"{problem}; set it to {profile.likely_group!r}"
     if has_repeated_patients and name in policy.require.record_privacy:
         yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
-    for column_name, offered in offered_columns(policy.data[name]).items():
+    for column_name, offered in policy.data[name].offer.items():
         column = profile.columns.get(name_key(column_name))
         if column is None:
             continue

@@ -160,7 +160,7 @@ def _offer_objections(project: Project, policy: SitePolicy) -> Iterator[str]:
         return
     offered = column_terms(policy, data)
     if not offered or policy.statistics is None:
-        yield f"offer: a project needs `strict: true`, `statistics` and the columns of {data} in the site's policy"
+        yield f"offer: a project needs `statistics` and the columns of {data} in the site's policy"
     if data in policy.require.record_privacy:
         yield f"require.recordPrivacy: the sums of a project are exact; use {data} in ordinary jobs with noise"
     if lacking := [quote(name) for name in project.columns if name_key(name) not in offered]:

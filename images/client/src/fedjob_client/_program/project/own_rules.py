@@ -130,7 +130,6 @@ class OwnRules:
     def _history(self, guard: TableGuard, *, gives_cover: bool, is_trial: bool) -> RowHistory:
         source = guard.source
         assert source.offer is not None
-        assert source.offer.strict is not None
         limits = source.limits
         if source.clearance and source.clearance.is_exception:
             limits = limits.model_copy(update={"allow_similar_rows": True})

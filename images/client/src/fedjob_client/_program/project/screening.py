@@ -121,8 +121,7 @@ class SiteScreening:
         if self._record is not None:
             return ScreeningStep(terms=self._record.own_terms)
         source = self._own_rules.table.table_source
-        if source.offer is None or source.offer.strict is None:
-            raise RefusedError("strict: a project needs the history of used rows; write `strict: true` in the policy")
+        assert source.offer is not None
         self._rows  # noqa: B018 - a fault of the cohort is this site's own, and not one of the analysis
         try:
             self._analysis  # noqa: B018

@@ -161,7 +161,7 @@ def read_test_table(path: Path, main_table: Table, settings: TableParameters, of
 def unmatched_keys(settings: TableParameters, table: Table, offer: Offer | None) -> list[str]:
     """Return the keys in ``ignore`` that the file lacks, as far as the job may know."""
     known = set(table.keys)
-    if offer and offer.strict:
+    if offer:
         # A job must not find a withheld column by guessing its name. So such a column counts as absent if the job
         # lists it, and as present if only the policy does.
         known = set(filter(offer.strict.shows, known))

@@ -1,4 +1,4 @@
-"""The rules of a policy with ``strict: true`` that need the site's rows.
+"""The rules of a site's policy that need the site's rows.
 
 They answer two attacks by a server that chooses its jobs:
 

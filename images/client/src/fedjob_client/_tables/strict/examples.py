@@ -1,8 +1,8 @@
 """Apply a strict site's rule on small groups to a matrix of examples.
 
 A sum or a gradient over a small group would show its patients' rows. One column can form such a group, and so can
-several together: if ``dose`` equals ``planned_dose`` in all but one row, their difference picks that row. A client
-whose policy has ``strict: true`` runs these checks before it answers a job.
+several together: if ``dose`` equals ``planned_dose`` in all but one row, their difference picks that row. A site
+runs these checks before it answers a job.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -88,7 +88,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     """Read a local file of ``table`` or ``csv``, whose column ``group`` names the patient; raise `DataError`."""
     if path_of(data).name == COHORT_FILE:
         cohort = load_cohort(path_of(data).parent).until(offer.last_epoch)
-        return of_cohort(cohort, offer.strict.withheld if offer.strict else frozenset())
+        return of_cohort(cohort, offer.strict.withheld)
     from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
@@ -97,9 +97,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
     # Ask for no column yet, so that one which cannot be read is no error.
     wanted = Wanted(expected=header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
-    if offer.strict:
-        wanted = offer.strict.limited(wanted)
-    wanted = wanted.with_roles(group)
+    wanted = offer.strict.limited(wanted).with_roles(group)
     patients = None
     with naming(str(data.path)):  # puts the path before the message of an error
         grid = read_grid(untyped_twin(path_of(data)), form, wanted, notes=[])
