@@ -9,6 +9,7 @@ import pytest
 from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.link import open_link
 from fedjob_client._federation.loop import Agent
+from fedjob_client._federation.outage import outage_warning
 from fedjob_protocol._federation import routes
 from fedjob_protocol._runtime.concurrency import background
 from tests.integration.agent.rig import POLICY, Site
@@ -93,6 +94,7 @@ def test_members_outlive_each_other_and_the_hub_but_not_their_job_policy_or_agen
     site.logs("job first: its client has ended with signal 9")
     site.logs("job second: registration with")
     assert site.runs("first", "second")["second"] == members["second"]
+    assert "has not reached the hub" in outage_warning(site.folder)
     hub.start()
     site.logs("is connected", 2)
     assert not is_gone(members["second"])
@@ -101,6 +103,7 @@ def test_members_outlive_each_other_and_the_hub_but_not_their_job_policy_or_agen
     (update := state / "party.update").touch()
     hub.announce("first", state="Paused")
     site.runs("second")
+    assert outage_warning(site.folder) is None
     assert update.exists()
     hub.announce("first", state="Complete")
     agent.wait_until(lambda: not update.exists(), "the end of the unmasked update")

@@ -64,6 +64,7 @@ def test_a_steward_needs_only_the_page(team):
         assert "its copy of the rows is deleted" in tab.press("Withdraw the approval")
         north.wait_until(lambda: "Rejected" in str(project.sites()), "the hub's news of the withdrawal")
         log = tab.follow("What has left")
+        assert "has not reached the hub" not in log
         for text in ("Confirmed the keys", "granted an exception", "Removed a patient", "Deleted the project's copy"):
             assert text in log
 

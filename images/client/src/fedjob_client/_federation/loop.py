@@ -29,6 +29,7 @@ from fedjob_client._federation.key_lists import ALARM, fetch_keys, keep_invited
 from fedjob_client._federation.link import DismissedError, HubLink, open_link
 from fedjob_client._federation.members import Members
 from fedjob_client._federation.offer.snapshot import OfferSnapshot, data_versions, take_snapshot
+from fedjob_client._federation.outage import note_contact
 from fedjob_client._federation.projects.cohorts import watched_files
 from fedjob_client._federation.projects.desk import ProjectDesk, delete_ended
 from fedjob_client._federation.results import fetch_results
@@ -152,6 +153,8 @@ class Agent:
             with self._status.attempt(topic):
                 await step()
             has_failed = topic in self._status
+            if topic == NO_CONTACT:
+                note_contact(self._folder, is_lost=has_failed)
             failures = failures + 1 if has_failed else 0
             if has_failed:
                 pause = backoff_seconds(failures, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)

@@ -16,6 +16,8 @@ class Section:
     lines: list[str]
     needs_attention: bool = False
     """True for an unusual section, which the summary tells the reader to check."""
+    is_verbatim: bool = False
+    """True if the lines are aligned, as code is."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,18 +36,26 @@ class Screen:
     next_steps: list[str]
     """The commands for a terminal."""
     summary: list[str] = field(default_factory=list)
-    """Lines that a terminal prints before the sections."""
+    """Lines for those who read no further."""
+    on_rejection: list[str] = field(default_factory=list)
+    """What else a rejection would do."""
     can_stand: bool = False
     """True for a job that can get a standing approval."""
+
+    @property
+    def parts(self) -> list[Section]:
+        """All sections, as terminal and page show them."""
+        return section("In short", self.summary) + self.sections
 
     def lines(self) -> list[str]:
         """Return the screen for a terminal."""
         lines = [self.title, *(f"  {fact}" for fact in self.facts)]
+        lines += section_lines(self.parts[:1])
         if self.summary:
-            lines += [*section_lines(section("In short", self.summary)), "", *self.next_steps]
-        lines += section_lines(self.sections)
+            lines += ["", *self.next_steps]
+        lines += section_lines(self.parts[1:])
         closing = [f"It cannot be approved: {self.obstacle}"] if self.obstacle else []
-        closing += self.next_steps
+        closing += self.next_steps + self.on_rejection
         return [*lines, "", *closing] if closing else lines
 
 

@@ -148,3 +148,16 @@ def test_a_job_with_code_cannot_guess_an_ignored_column(site, bringing):
 def test_code_in_an_encoding_that_hides_it_in_a_comment_is_pointed_out(site, bringing):
     site.announce(**bringing({"spare.py": "# coding: unicode_escape\n# nothing\\nprint(1)\n"}))
     assert "disguise" in site.show()
+
+
+def test_changed_code_of_the_same_job_is_compared_with_the_approved_code(site, bringing):
+    site.announce(**bringing(job_uid="one"))
+    site.approve()
+    for note in ("never approved", "latest"):
+        site.announce(**bringing({"note.txt": note, "weights.bin": "\0"}, job_uid="one"))
+    changes = site.show().partition("\nWhat differs from the approved code")[2].partition("\n\n")[0]
+    assert [line.strip() for line in changes.splitlines() if line.strip()[0] in "+-"] == [
+        "-approved",
+        "+latest",
+        "+(1 bytes that are not text)",
+    ]

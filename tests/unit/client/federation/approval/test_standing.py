@@ -231,6 +231,7 @@ def test_revoking_stops_its_jobs_and_all_is_in_the_log(site):
 def test_a_rejected_job_does_not_come_back_under_a_new_name(site):
     stand(site)
     site.announce(a_job())
+    assert "Rejecting it also revokes the approval standing/" in site.show()
     assert "You have revoked the standing approval" in "".join(site.review.reject(site.notice.uid))
     assert site.announce(a_job()) == "AwaitingApproval"
 

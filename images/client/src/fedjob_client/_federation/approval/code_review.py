@@ -26,8 +26,7 @@ def review_lines(mandate: Mandate) -> Iterator[str]:
     else:
         yield "There is no sandbox. Approved code can read all of this user's files, also withheld columns and keys."
         yield "It can send them anywhere, past the policy, secure aggregation and the audit log."
-    yield f"Read it first, in {copy}"
-    yield "That is a copy: a change there does not change what runs."
+    yield f"Read it first. Its text is below, and a copy that never runs is in {copy}"
     yield f"Digest of the code: {digest}"
     for name, content in sorted(files.items()):
         warning = ""

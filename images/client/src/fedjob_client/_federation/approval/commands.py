@@ -145,10 +145,14 @@ def _is_interactive() -> bool:
 def _reviewing(options: FolderOptions) -> Iterator["Review"]:
     """Open the site's jobs, and turn an error into a message and the end of the program."""
     from fedjob_client._federation.approval.review import Review
+    from fedjob_client._federation.outage import outage_warning
 
     escape_unencodable_output()
     try:
-        yield Review(options.open())
+        folder = options.open()
+        if warning := outage_warning(folder):
+            sys.stderr.write(f"{printable(warning)}\n")
+        yield Review(folder)
     except ClientError as error:
         sys.exit(f"fedjob-client: {printable(str(error))}")
 
@@ -191,6 +195,8 @@ def _table(entries: list[dict[str, Any]]) -> Iterator[str]:
             yield f"  results: {entry['results']}"
         elif entry["message"]:
             yield f"  {entry['message']}"
+        if "log" in entry:
+            yield f"  log: {entry['log']}"
         for folder in entry.get("earlierResults", ()):
             yield f"  results of an earlier run: {folder}"
         if "comparison" in entry:

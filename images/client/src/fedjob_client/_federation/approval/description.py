@@ -16,6 +16,7 @@ from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client._policy.policy import Allowance, SitePolicy
 from fedjob_client._program.sends import announced_facts
 from fedjob_protocol._federation.job_scope import JobScope
+from fedjob_protocol._policy.script_commands import trainer_entry
 from fedjob_protocol._policy.what_leaves import caveats, small_group_risks, what_leaves
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
@@ -64,12 +65,13 @@ def warnings_of(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
 
 
 def summary_of(analysis: JobScope) -> str:
-    """Return one line by which a person tells a project's analyses apart."""
+    """Return one line by which a person tells jobs apart."""
     config = analysis.config
     readable = policy_of(config).readable_parameters(config)
     settings = {**config.site_algorithm.parameters, **config.model.parameters, **config.data.parameters}
     others = [f"{name}: {literal(value)}" for name, value in settings.items() if value and name not in readable]
-    return "; ".join([*(readable.values() or [config.model.name]), *others])
+    data = [] if config.project else [f"data: {config.data.name}"]
+    return "; ".join([*(readable.values() or [trainer_entry(config) or config.model.name]), *data, *others])
 
 
 def exception_lines(researcher: str, reason: str, refused: tuple[str, str] | None) -> Iterator[str]:

@@ -25,13 +25,15 @@ from fedjob_protocol._federation.jobs import Decision, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.durable import write_durably
-from fedjob_protocol._user_code.archive import digest_of
+from fedjob_protocol._user_code.archive import digest_of, unpack
 from fedjob_protocol.wire import Answer, Sha256Digest, is_absent
 
 RECORD_FILE: Final = "job.json"
 DECISION_FILE: Final = "decision.json"
 """The last decision that has its line in the audit log."""
 KEPT_APPROVALS: Final = 20
+_APPROVED_CODE: Final = "approved-code.tar.gz"
+"""A job's approved code after other code has replaced it, so that a person can see what has changed."""
 
 
 class Confinement(IntEnum):
@@ -235,9 +237,27 @@ class JobStore:
         archive = _content(self.folder.job_folder(uid) / JobFile.CODE.value)
         return archive is not None and digest_of(archive) == digest
 
+    def code(self, uid: str, digest: str) -> dict[str, bytes] | None:
+        """Return the files of a job's archive with this digest, if that is stored and can be unpacked."""
+        for name in (JobFile.CODE.value, _APPROVED_CODE):
+            with suppress(ValueError):
+                return unpack(_content(self.folder.job_folder(uid) / name) or b"", digest)
+        return None
+
     def keep_code(self, uid: str, archive: bytes) -> None:
         """Store a job's archive."""
-        _store(self.folder.job_folder(uid) / JobFile.CODE.value, archive)
+        file = self.folder.job_folder(uid) / JobFile.CODE.value
+        replaced = _content(file)
+        if replaced and digest_of(replaced) in self._approved_code(uid):
+            _store(file.with_name(_APPROVED_CODE), replaced)
+        _store(file, archive)
+
+    def _approved_code(self, uid: str) -> Iterator[str | None]:
+        record = self.read(uid)
+        for approval in filter(None, (*record.approvals, record.expired) if record else ()):
+            with suppress(RefusedError):
+                if analysis := self.analysis(uid, approval.analysis):
+                    yield analysis.code
 
     def _read_unless_known(self, file: Path) -> JobRecord | None:
         version = file_version(file)

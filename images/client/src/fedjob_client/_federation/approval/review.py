@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from fedjob_client._federation.approval import standing_review
 from fedjob_client._federation.approval.assessment import AWAITS_HUB, Assessment, assess, if_approved
+from fedjob_client._federation.approval.code_listing import code_sections
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
 from fedjob_client._federation.approval.description import (
@@ -29,11 +30,12 @@ from fedjob_client._federation.approval.description import (
 from fedjob_client._federation.approval.earlier_jobs import objections_from_earlier
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading, confinement_of
 from fedjob_client._federation.approval.rosters import other_rosters
-from fedjob_client._federation.approval.standing import PREFIX, StandingStore
+from fedjob_client._federation.approval.standing import PREFIX, StandingApproval, StandingStore
 from fedjob_client._federation.approval.standing_limits import MEANING, Limits
 from fedjob_client._federation.approval.summary import summary_lines
 from fedjob_client._federation.approval.trial import findings
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
+from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.review import ProjectReview
@@ -92,6 +94,8 @@ class Review:
             is_waiting = entry["verdict"] in (Verdict.AWAITING_APPROVAL, Verdict.AWAITING_KEYS)
             if project is None and record.project in projects and not is_waiting:
                 continue
+            analysis = self._analysis(record)
+            entry |= {"summary": summary_of(analysis) if analysis else "", "at": record.notice.announced_at.isoformat()}
             if record.project:
                 entry |= self._request_fields(record)
             if earlier_results := self._earlier_results(record):
@@ -165,6 +169,10 @@ class Review:
             sections += standing_review.near_miss(self._store, record, current.mandate.analysis)
         can_stand = standing_review.objection(self._folder, record, prospect, policy) is None
         sections += section("What has left this site so far", self._sent(record))
+        if analysis := self._analysis(record):
+            sections += code_sections(self._store, record, analysis)
+        can_reject = record.is_open and record.rejection is None
+        standing = self._standing(record) if can_reject else None
         summary = list(summary_lines(record, policy, prospect.mandate, refusal))
         summary += [f'Before you decide, read "{part.title}" below.' for part in sections if part.needs_attention]
         return Screen(
@@ -174,7 +182,8 @@ class Review:
             sections=sections,
             digest=record.notice.analysis,
             can_approve=can_approve,
-            can_reject=record.is_open and record.rejection is None,
+            can_reject=can_reject,
+            on_rejection=[f"Rejecting it also revokes the approval {PREFIX}{standing.id}."] if standing else [],
             obstacle=obstacle,
             next_steps=list(self._next_steps(record, current, can_approve=can_approve, can_stand=can_stand)),
             can_stand=can_stand,
@@ -251,9 +260,12 @@ class Review:
             return self._projects.reject(project, reason)
         reason = checked_reason(reason)
         with self._changing(job) as record:
+            standing = self._standing(record)
+            if not record.is_open:
+                ended = f"the job {record.notice.uid} has ended ({record.notice.state}), so there is nothing to reject"
+                step = f"; to stop its repetitions, revoke {PREFIX}{standing.id}" if standing else ""
+                raise SettingsError(ended + step)
             self._store.write(record.model_copy(update={"approvals": (), "rejection": reason}))
-            analysis = self._analysis(record)
-            standing = StandingStore(self._folder).matching(analysis, record.notice.uid) if analysis else None
             try:  # afterwards: an audit log that cannot be written must not keep a job running
                 # With its standing approval, the same job would run under a new name.
                 revoked = standing_review.revoke(self._folder, standing.id) if standing else []
@@ -262,7 +274,7 @@ class Review:
                 raise SettingsError(f"the job is rejected, but {error}") from error
         lines = [
             _title(record),
-            "You have rejected it. The agent tells the coordinator, with any reason that you gave.",
+            "You have rejected it. The coordinator learns that, with any reason, once the agent reaches the hub.",
         ]
         has_started = record.start is not None
         if has_started:
@@ -322,17 +334,16 @@ class Review:
             return self._store.analysis(record.notice.uid, record.notice.analysis)
         return None
 
+    def _standing(self, record: JobRecord) -> StandingApproval | None:
+        analysis = self._analysis(record)
+        return StandingStore(self._folder).matching(analysis, record.notice.uid) if analysis else None
+
     def _request_fields(self, record: JobRecord) -> dict[str, Any]:
         request = record.notice.request
-        summary = ""
-        if analysis := self._analysis(record):
-            summary = summary_of(analysis)
         return {
             "project": record.project,
             "researcher": record.researcher,
             "exception": request.exception if request else None,
-            "summary": summary,
-            "at": record.notice.announced_at.isoformat(),
         }
 
     def _entry(self, record: JobRecord, policy: SitePolicy) -> dict[str, Any]:
@@ -342,15 +353,21 @@ class Review:
         ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
         folder_is_of_another_job = bool(record.clash)
         has_own_results = not folder_is_of_another_job and has_results(notice, results)
+        joint_refusal = self._refusal(record)
         entry: dict[str, Any] = {
             "uid": notice.uid,
             "name": notice.name,
             "state": notice.state,
             "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
-            "message": assessment.message or self._refusal(record) or notice.message,
+            "message": assessment.message or joint_refusal or notice.message,
             "analysis": notice.analysis,
             "results": str(results) if has_own_results else None,
         }
+        if joint_refusal:
+            entry["isRefused"] = True
+        log = self._folder.job_folder(notice.uid) / LOG_FILE
+        if (notice.state is JobState.FAILED or assessment.verdict is Verdict.REFUSED) and log.exists():
+            entry["log"] = str(log)
         if assessment.verdict is Verdict.AWAITING_APPROVAL and assessment.message in AWAITS_HUB:
             entry["awaitsHub"] = True
         may_have_pod = assessment.verdict is Verdict.APPROVED and notice.state is JobState.ACTIVE
@@ -405,6 +422,8 @@ class Review:
                 rule = PREFIX + approval.standing
             approver = "a person" if approval.by_person else rule
             yield f"Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
+        if "log" in entry:
+            yield f"Log of its client: {entry['log']}"
         if entry["results"]:
             yield f"Results: {entry['results']}"
         if folders := self._earlier_results(record):

@@ -1,6 +1,6 @@
 """The input and the outcome of a form on the steward's page."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 class Fields(dict[str, str]):
@@ -16,3 +16,5 @@ class Outcome:
 
     lines: list[str]
     is_error: bool = False
+    form: Fields = field(default_factory=Fields)
+    """After an error: what the person had entered, to fill the form again."""

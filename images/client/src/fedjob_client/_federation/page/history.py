@@ -24,7 +24,7 @@ _TASKS: Final = {
     "reveal": "A seed with which the hub reads the total of all sites",
     "status": "The state of the work",
     "other": "The answer to an unknown request",
-    "catalogue": "Sent your offer: columns, categories and the rounded number of rows",
+    "catalogue": "Your offer for the hub: columns, categories and the rounded number of rows",
 }
 _EVENTS: Final = {
     "join": "Joined the federation, and sent this site's public key",
@@ -135,11 +135,11 @@ def _line_text(entry: Entry) -> str:
     if _is_by_person(entry):
         return f"A person {_decision_of_person(entry)} (account {details['user']})"
     if entry.task == "decision" and "waitsFor" in details:
-        return f"Told the hub what the training pod waits for: {details['waitsFor']}"
+        return f"Answer for the hub: the training pod waits for {details['waitsFor']}"
     if entry.standing:
         return f"Let it start under the standing approval {entry.standing}; runs left: {details.get('runsLeft')}"
     if entry.task == "decision":
-        return f"Told the hub that {_answer_to_hub(details)}"
+        return f"Answer for the hub: {_answer_to_hub(details)}"
     if entry.task == "federation":
         event = str(details.get("event"))
         return _EVENTS.get(event, event.capitalize())
@@ -151,7 +151,7 @@ def _line_text(entry: Entry) -> str:
 def _answer_to_hub(details: Mapping[str, Any]) -> str:
     verdict = str(details.get("verdict"))
     answer = "the results have arrived" if details.get("hasResults") else _ANSWERS.get(verdict, verdict)
-    return f"{answer}, and sent the rounded shares of missing values" if details.get("missing") else answer
+    return f"{answer}, with the rounded shares of missing values" if details.get("missing") else answer
 
 
 def _decision_of_person(entry: Entry) -> str:

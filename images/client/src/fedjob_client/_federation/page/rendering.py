@@ -1,12 +1,14 @@
 """Fill the templates of the steward's page. Every value is escaped, and loses characters that could disguise it."""
 
 import re
+import secrets
 from collections.abc import Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from fedjob_client._federation.folder import AgentFolder
-from fedjob_client._federation.page.forms import Outcome
+from fedjob_client._federation.outage import outage_warning
+from fedjob_client._federation.page.forms import Fields, Outcome
 from fedjob_protocol.wire import printable_lines
 
 if TYPE_CHECKING:
@@ -24,7 +26,16 @@ _STEPS_ON_THE_PAGE: Final = {
 def render(view: str, folder: AgentFolder, outcome: Outcome | None, values: Mapping[str, Any]) -> bytes:
     """Return a page."""
     template = _templates().get_template(f"{view}.html")
-    return template.render(values, view=view, enrolment=folder.enrolment(), outcome=outcome).encode(errors="replace")
+    page = template.render(
+        values,
+        view=view,
+        enrolment=folder.enrolment(),
+        outage=outage_warning(folder),
+        outcome=outcome,
+        entered=outcome.form if outcome else Fields(),
+        page_id=secrets.token_hex(8),
+    )
+    return page.encode(errors="replace")
 
 
 @cache

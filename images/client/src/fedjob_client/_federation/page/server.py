@@ -5,9 +5,13 @@ which a browser would also send to the machine's other ports. No page runs a scr
 has no address of its own: it is shown in a sandboxed frame, which can neither load nor open anything.
 """
 
+import hashlib
 import logging
 import secrets
+import threading
 from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import parse_qsl, urlencode
@@ -23,7 +27,8 @@ from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._http.loopback import LoopbackServer, TokenHandler
 
 MAX_FORM_BYTES: Final = 64 << 10
-KEPT_OUTCOMES: Final = 20
+KEPT_FORMS: Final = 20
+_FAILED: Final = "this has failed; the agent's log has the cause"
 _HEADERS: Final = {
     # A report's frame inherits this policy, and has inline styles.
     "Content-Security-Policy": (
@@ -43,8 +48,27 @@ class StewardServer(LoopbackServer):
     def __init__(self, folder: AgentFolder, port: int = 0, token: str | None = None) -> None:
         super().__init__(_StewardHandler, port, token)
         self.folder = folder
-        self.outcomes: deque[tuple[str, Outcome]] = deque(maxlen=KEPT_OUTCOMES)
-        """The outcomes of the last forms, each with its id."""
+        self._lock = threading.Lock()
+        self._forms: deque[tuple[bytes, Future[Outcome]]] = deque(maxlen=KEPT_FORMS)
+        self._unshown: dict[str, Outcome] = {}
+
+    def perform(self, action: Callable[[AgentFolder, Fields], list[str]], form: Fields) -> str:
+        """Perform a form, but only once if a double click sends it twice; return the id of its outcome."""
+        key = hashlib.sha256(ascii(form).encode()).digest()
+        own: Future[Outcome] = Future()
+        with self._lock:
+            first = dict(self._forms).get(key, own)
+            if first is own and form["page"]:
+                self._forms.append((key, own))
+        if first is own:
+            own.set_result(_outcome(action, self.folder, form))
+        name = secrets.token_hex(8)
+        self._unshown[name] = first.result()
+        return name
+
+    def take_outcome(self, name: str) -> Outcome | None:
+        """Return an outcome once. It may be untrue by the time that a person goes back to its page."""
+        return self._unshown.pop(name, None)
 
 
 class _StewardHandler(TokenHandler):
@@ -66,12 +90,11 @@ class _StewardHandler(TokenHandler):
             self._fail(HTTPStatus.CONFLICT, str(error))
         except Exception:  # noqa: BLE001 - the server would close the connection without a word
             _log.exception("the steward's page has failed")
-            self._fail(HTTPStatus.INTERNAL_SERVER_ERROR, "this has failed; the agent's log has the cause")
+            self._fail(HTTPStatus.INTERNAL_SERVER_ERROR, _FAILED)
 
     def _show(self, view: str, query: Fields) -> None:
         values = VIEWS[view](self.server.folder, query)
-        outcome = dict(self.server.outcomes.copy()).get(query["outcome"])
-        page = render(view, self.server.folder, outcome, values)
+        page = render(view, self.server.folder, self.server.take_outcome(query["outcome"]), values)
         self._send(HTTPStatus.OK, "text/html", page, _HEADERS)
 
     def _fail(self, status: HTTPStatus, problem: str) -> None:
@@ -93,12 +116,7 @@ class _StewardHandler(TokenHandler):
         if action is None:
             raise SettingsError("this page has no such action; load it again")
         form["id"] = query["id"]
-        try:
-            outcome = Outcome(action(self.server.folder, form))
-        except (ClientError, OSError) as error:
-            outcome = Outcome([str(error)], is_error=True)
-        query["outcome"] = secrets.token_hex(8)
-        self.server.outcomes.append((query["outcome"], outcome))
+        query["outcome"] = self.server.perform(action, form)
         headers = _HEADERS | {"Location": f"{view}?{urlencode(query)}", "Connection": "close"}
         self._send(HTTPStatus.SEE_OTHER, "text/plain", b"", headers)
 
@@ -110,3 +128,13 @@ class _StewardHandler(TokenHandler):
         if len(body) < int(length):  # a patient's id that is cut off could be another patient's
             raise SettingsError("the form has not arrived whole, so nothing was changed; send it again")
         return Fields(parse_qsl(body.decode(errors="replace")))
+
+
+def _outcome(action: Callable[[AgentFolder, Fields], list[str]], folder: AgentFolder, form: Fields) -> Outcome:
+    try:
+        return Outcome(action(folder, form))
+    except (ClientError, OSError) as error:
+        return Outcome([str(error)], is_error=True, form=form)
+    except Exception:  # noqa: BLE001 - a second click waits for this outcome
+        _log.exception("a form of the steward's page has failed")
+        return Outcome([_FAILED], is_error=True)

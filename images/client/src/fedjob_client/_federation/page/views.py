@@ -9,6 +9,7 @@ from fedjob_client._federation.approval.review import Review
 from fedjob_client._federation.approval.standing_limits import DEFAULT_RUNS, MAX_RUNS, MEANING
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.key_lists import key_warnings, needs_plain_sums, newest_keys
+from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.page.forms import Fields
 from fedjob_client._federation.page.history import events, messages_of
 from fedjob_client._federation.page.notifications import RECIPIENTS_FILE, recipients
@@ -35,7 +36,7 @@ def job_record(folder: AgentFolder, uid: str) -> JobRecord:
 
 
 def result_file(folder: AgentFolder, uid: str, name: str) -> Path:
-    """Return one of a job's results."""
+    """Return one of a job's results, or its client's log."""
     file = _result_files(folder, job_record(folder, uid)).get(name)
     if file is None:
         raise SettingsError(f"the job has no result {quote(name)} here; it may have been moved away")
@@ -48,6 +49,7 @@ def _result_files(folder: AgentFolder, record: JobRecord) -> dict[str, Path]:
     if record.clash:  # the folder has another job's results
         return {}
     files = [JobStore(folder).results_folder(record) / name for name in RESULTS]
+    files.append(folder.job_folder(record.notice.uid) / LOG_FILE)
     return {file.name: file for file in files if file.is_file()}
 
 
@@ -97,7 +99,7 @@ def _job(folder: AgentFolder, query: Fields) -> Values:
 
 
 def _report(folder: AgentFolder, query: Fields) -> Values:
-    file = result_file(folder, query["id"], JobFile.REPORT)
+    file = result_file(folder, query["id"], JobFile.REPORT.value)
     return {"record": job_record(folder, query["id"]), "report": file.read_text("utf-8-sig", errors="replace")}
 
 

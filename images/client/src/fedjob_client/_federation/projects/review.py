@@ -116,7 +116,7 @@ class ProjectReview:
             self._audit(name, record.notice.digest, Verdict.REJECTED, refused=rejection.reason or None)
         lines = [
             f"Project {name}",
-            "You have rejected it. The agent tells the coordinator, with any reason that you gave.",
+            "You have rejected it. The coordinator learns that, with any reason, once the agent reaches the hub.",
         ]
         if record.approval:
             lines.append(
