@@ -156,7 +156,7 @@ def test_changed_code_of_the_same_job_is_compared_with_the_approved_code(site, b
     for note in ("never approved", "latest"):
         site.announce(**bringing({"note.txt": note, "weights.bin": "\0"}, job_uid="one"))
     changes = site.show().partition("\nWhat differs from the approved code")[2].partition("\n\n")[0]
-    assert [line.strip() for line in changes.splitlines() if line.strip()[0] in "+-"] == [
+    assert [line.strip() for line in changes.splitlines() if line.strip().startswith(("+", "-"))] == [
         "-approved",
         "+latest",
         "+(1 bytes that are not text)",
