@@ -32,7 +32,7 @@ maxGpus: 0
 idleSeconds: 600
 # A LocalQueue of Kueue in this namespace.
 queue: ""
-# Start training pods without proof that they have no network. A job's code may then send the data anywhere.
+# Start training pods without the test of isolation. A job's code may then send the data anywhere.
 waiveIsolation: false
 
 # Registry and folder of the two images below. The default does not exist: push the images that `make images` builds to your

@@ -14,11 +14,13 @@ import pytest
 
 from fedjob_client._pods.kubernetes import launcher as launching
 from fedjob_client._pods.kubernetes.documents import PodOrder
+from fedjob_client._pods.kubernetes.isolation import Opening, Way
 from fedjob_client._pods.kubernetes.sweeper import Sweeper
 from fedjob_client._pods.launcher import Ending
 from fedjob_client._pods.link import HOST_VARIABLE, TRAINER_PORT, accept
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import RefusedError, SettingsError
+from fedjob_operator._core.state.sites import MAX_REASON
 from fedjob_protocol._federation.jobs import PodWait
 from tests.chart.helm import SITE_CHART, Helm, HelmError
 from tests.chart.test_site_template import SITE
@@ -81,7 +83,7 @@ class Site:
         self.api.patch("pods", self.namespace, pod, {"status": status}, "status")
 
     def start_listener(self, monkeypatch):
-        self.create_pod(self.api.get("deployments", self.namespace, "listener"), podIP="127.0.0.1")
+        self.create_pod(self.api.get("deployments", self.namespace, "listener"), podIPs=[{"ip": "127.0.0.1"}])
         monkeypatch.setattr(launching, "listener_word", lambda _: b"word")
 
 
@@ -264,7 +266,7 @@ def test_no_pod_starts_without_the_listener_nor_passes_a_second_policy(site, mon
     assert site.jobs() == []
     site.start_listener(monkeypatch)
     site.create_pod(created(site, launcher), podIP="127.0.0.1", initContainerStatuses=container("probe", running={}))
-    monkeypatch.setattr(launching, "release_if_isolated", lambda *_: launching.Isolation.ABSENT)
+    monkeypatch.setattr(launching, "release_if_isolated", lambda *_: [Opening(Way.PODS, "is open")])
     assert look(launcher) is None
 
     dns = {"podSelector": {}, "egress": [{"ports": [{"port": 53}]}]}
@@ -273,6 +275,22 @@ def test_no_pod_starts_without_the_listener_nor_passes_a_second_policy(site, mon
     with pytest.raises(RefusedError, match="waiveIsolation"):
         look(launcher)
     assert "NetworkPolicy dns" in caplog.text
+
+
+@pytest.mark.parametrize("way", Way)
+def test_a_way_out_that_stays_open_is_named_with_its_remedy(site, monkeypatch, caplog, way):
+    site.start_listener(monkeypatch)
+    launcher = site.launcher(waives_isolation=False)
+    site.create_pod(created(site, launcher), podIP="127.0.0.1", initContainerStatuses=container("probe", running={}))
+    monkeypatch.setattr(launching, "release_if_isolated", lambda *_: [Opening(way, "reaches 127.0.0.9")])
+    assert look(launcher) is None  # a new pod is open for a moment
+    monkeypatch.setattr(launching, "ENFORCEMENT_SECONDS", 0)
+
+    with pytest.raises(RefusedError, match=way.value) as refusal:
+        look(launcher)
+    assert "127.0.0.9" in caplog.text
+    assert "127.0.0.9" not in str(refusal.value)
+    assert len(str(refusal.value)) < MAX_REASON
 
 
 def test_a_token_from_a_webhook_is_refused(site, monkeypatch, caplog):

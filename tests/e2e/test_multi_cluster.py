@@ -43,6 +43,13 @@ HOLD = """\
                 __import__("time").sleep(0.1)
 """
 """Lines that stop the example's script within a round, while the site's data folder has a file `hold`."""
+ON_NODE = """\
+import os, urllib.request
+urllib.request.urlopen(f"http://{os.environ['NODE']}/?from=script", timeout=10).close()
+"""
+"""The first lines of a script that fails unless it reaches the test's server on its own node."""
+NODE_PORT = 8125
+MEMBER_LOGS = "cat /state/site/_federation/jobs/*/*.log"
 COUNTING = """\
 import numpy as np
 from fedjob_client import script
@@ -355,6 +362,72 @@ def test_a_site_replaces_a_pod_on_the_cpu_until_the_job_fails_or_gets_the_device
     approve("corrected")  # the site approves the device too
     digest_of(kubectl, "corrected")
     assert_nothing_is_left(north)
+
+
+def start_on_node(cluster, image, stack):
+    """Start an HTTP server in the network of the node, and return its address."""
+    system = cluster.kubectl.within("kube-system")
+    container = {"name": "server", "image": image, "command": ["python", "-um", "http.server", str(NODE_PORT)]}
+    spec = {"hostNetwork": True, "nodeName": cluster.node, "terminationGracePeriodSeconds": 0}
+    metadata = {"name": "on-node", "labels": {"app": "on-node"}}
+    system.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec | {"containers": [container]}})
+    stack.callback(system, "delete", "pod/on-node")
+    system("wait", "--for=condition=Ready", "pod/on-node", "--timeout=120s", seconds=130)
+    wait_until(lambda: "Serving HTTP" in system("logs", "on-node"), "the server on the node")
+    return f"{system.get('pod', 'on-node')['status']['podIP']}:{NODE_PORT}"
+
+
+def test_a_script_reaches_its_own_node_as_the_steward_read_but_no_pod_starts_with_dns(
+    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+):
+    image = loaded_images["client"]
+    system = sites_cluster.kubectl.within("kube-system")
+    invite(kubectl, home, "north")
+    north = stack.enter_context(site_namespace(sites_cluster, "north", tmp_path))
+    north.add_data("scans", home / "north.npz", "scans.npz")
+    values = chart_values(image, extraEnv=variables(NODE=start_on_node(sites_cluster, image, stack)))
+    north.install(*from_example(home, "north"), values=values)
+    await_sites(kubectl, 1)
+    north.command("confirm", north.code(), "--without-secure-aggregation")
+    code = stored_code(kubectl, home, ON_NODE + COUNTING)
+
+    def run(name):
+        kubectl.apply(plain_job(name, {"gpus": None}, code=code))
+        await_listing(kubectl, name, "north: Approval")
+        screen = " ".join(north.command("show", name).split())
+        north.command("approve", name)
+        return screen
+
+    def assert_refused(name, way, detail):
+        run(name)
+        await_message(kubectl, name, way)
+        assert detail in north.kubectl("exec", "deployment/agent", "--", "sh", "-c", MEMBER_LOGS)
+        kubectl("delete", RESOURCE, name)
+        assert_nothing_is_left(north)
+        assert "from=script" not in system("logs", "on-node")
+
+    spec = {"podSelector": {"matchLabels": {"fedjob.dev/site-role": "training"}}}
+    spec["egress"] = [{"ports": [{"port": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]}]
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "dns"}}
+    north.kubectl.apply(policy | {"spec": spec})
+    assert_refused("policy", "their NetworkPolicies allow egress", "the NetworkPolicy dns allows egress")
+    north.kubectl("delete", "networkpolicy/dns")
+
+    # No policy shows a name server on the node, and no pod's settings name this one. Only the probe can find it.
+    with ExitStack() as cache:
+        spec = {"selector": {"app": "on-node"}, "ports": [{"port": 53, "targetPort": NODE_PORT}]}
+        system.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "coredns"}, "spec": spec})
+        cache.callback(system, "delete", "service/coredns")
+        address = system.get("service", "coredns")["spec"]["clusterIP"]
+        look_up = "exec", "deployment/agent", "--", "sh", "-c", "getent hosts coredns.kube-system.svc || true"
+        wait_until(lambda: address in north.kubectl(*look_up), "the name of the Service", SECONDS, pause=1)
+        assert_refused("cache", "they reach a name server", f"the name server at {address} (TCP port 53)")
+
+    screen = run("node")
+    assert "It can still reach the ports of its own node" in screen
+    assert "without a network" not in screen
+    digest_of(kubectl, "node")
+    assert "from=script" in system("logs", "on-node")
 
 
 def test_a_site_refuses_code_if_its_cluster_ignores_network_policies(

@@ -353,6 +353,7 @@ class SiteCluster(ExitStack):
         else:
             condition = {"status": "True"}
             pod.status["podIP"] = self._addresses.next()
+            pod.status["podIPs"] = [{"ip": pod.status["podIP"]}]
         pod.status["conditions"] = [{"type": "PodScheduled", **condition}]
 
     def _start(self, pod):

@@ -25,7 +25,7 @@ spec:
         {{- include "site.ownContainer" . | nindent 8 }}
         command: [python, -m, fedjob_client._pods.kubernetes.listener]
         env:
-        - {name: FEDJOB_LINK_HOST, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        - {name: FEDJOB_LINK_HOST, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
         - {name: NVIDIA_VISIBLE_DEVICES, value: void}
         resources:
           requests: {cpu: 10m, memory: 32Mi}

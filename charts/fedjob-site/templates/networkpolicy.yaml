@@ -1,4 +1,5 @@
-# A training pod connects to nothing. Only the agent connects to its trainer and its probe.
+# A training pod connects to nothing, except that Kubernetes leaves its own node open.
+# Only the agent connects to its trainer and its probe.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -34,7 +34,7 @@ YIELD_SECONDS: Final = 15.0
 """A pod that was idle for so long gives way to a waiting job. Or two jobs could each hold one of two sites for ever."""
 GPU_PAUSE_SECONDS: Final = 20.0
 """The pause before a pod that has computed on the CPU is replaced. The job learns of that in this time."""
-_LOADING: Final = "it loads the job's code and data, without a network; `kubectl logs` of the pod shows how far it is"
+_LOADING: Final = "it loads the job's code and data, and cannot download; `kubectl logs` of the pod shows how far it is"
 
 Result = TypeVar("Result")
 

@@ -87,7 +87,7 @@ def pod_warnings(settings: PodSettings, policy: SitePolicy) -> Iterator[str]:
     remedy = "move it to one of the chart's claims"
     for name, entry in policy.data.items():
         if _has_remote_data(policy, name):
-            yield f"{name}: a training pod has no network to read it, so jobs with code, image or gpus are refused"
+            yield f"{name}: a training pod cannot connect to it, so jobs with code, image or gpus are refused"
             continue
         for path in _paths(entry):
             if not _is_mounted(settings, path, [name]):

@@ -40,7 +40,7 @@ class PodSettings(Message):
     queue: str | None = None
     """The LocalQueue of Kueue that admits the pods."""
     agent_image: str | None = None
-    """The image of the probe, which checks that a pod has no network; by default `image`."""
+    """The image of the probe, which looks for ways out of a pod; by default `image`."""
     waives_isolation: bool = False
     """True if pods start without the probe."""
     state_claim: str | None = None

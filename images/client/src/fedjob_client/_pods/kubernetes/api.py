@@ -35,7 +35,7 @@ class NamespaceApi:
         try:
             self._host = environment["KUBERNETES_SERVICE_HOST"]
             self._port = int(environment["KUBERNETES_SERVICE_PORT"])
-            self._namespace = (service_account / "namespace").read_text().strip()
+            self.namespace = (service_account / "namespace").read_text().strip()
             self._tls = ssl.create_default_context(cafile=service_account / "ca.crt")
         except (KeyError, OSError, ValueError) as error:
             remedy = "run the agent with the chart fedjob-site"
@@ -76,7 +76,7 @@ class NamespaceApi:
         tolerated: int | None = None,
     ) -> bytes | None:
         """Return the body of the answer, or ``None`` for the ``tolerated`` status."""
-        path = f"{_GROUPS.get(kind, '/api/v1')}/namespaces/{self._namespace}/{kind}{rest}"
+        path = f"{_GROUPS.get(kind, '/api/v1')}/namespaces/{self.namespace}/{kind}{rest}"
         target = f"{path}?{urlencode(query)}" if query else path
         connection = HTTPSConnection(self._host, self._port, timeout=TIMEOUT_SECONDS, context=self._tls)
         try:

@@ -30,7 +30,13 @@ from fedjob_client._pods.kubernetes.documents import (
     training_job,
     volumes_for,
 )
-from fedjob_client._pods.kubernetes.isolation import Isolation, listener_word, policy_problem, release_if_isolated
+from fedjob_client._pods.kubernetes.isolation import (
+    UnprovenError,
+    Way,
+    listener_word,
+    policy_problem,
+    release_if_isolated,
+)
 from fedjob_client._pods.kubernetes.template import check_template
 from fedjob_client._pods.launcher import Ending, Launcher, Watch
 from fedjob_client._pods.link import TRAINER_PORT, Link, LinkError, LinkKeys, dial
@@ -59,8 +65,8 @@ LOG_LINES: Final = 100
 LOG_BYTES: Final = 64 << 10
 
 NOT_ISOLATED: Final = (
-    "pods: the site's cluster does not cut training pods off from the network; "
-    "its administrator has to enforce their NetworkPolicy, or set waiveIsolation in the chart fedjob-site"
+    "pods: the site's cluster does not cut training pods off from the network: {}, "
+    "or set waiveIsolation in the chart fedjob-site"
 )
 REJECTED: Final = "pods: the site's cluster cannot run a training pod; the log of its agent has the cause"
 NO_PROGRAM: Final = (
@@ -191,7 +197,7 @@ class JobLauncher:
             return None
         if not self._has_gpus(start):
             return _NO_GPUS
-        if not self._settings.waives_isolation and self._listener() is None:  # the pod would hold its GPUs in vain
+        if not self._settings.waives_isolation and not self._listener():  # the pod would hold its GPUs in vain
             return _NO_LISTENER
         wanted = training_job(start.name, self._order, self._settings, self._agent, is_pinned=self._is_pinned())
         try:
@@ -228,13 +234,13 @@ class JobLauncher:
                 return True
         return False
 
-    def _listener(self) -> str | None:
-        """Return the address of the site's listener, if it answers."""
+    def _listener(self) -> list[str]:
+        """Return the addresses of the site's listener, one of each family, if it answers."""
         for pod in self._api.find("pods", labelSelector=f"{ROLE_LABEL}=listener"):
-            host: str | None = pod.get("status", {}).get("podIP")
-            if host and states.ending_of(pod) is None and listener_word(host):
-                return host
-        return None
+            hosts = [entry["ip"] for entry in pod.get("status", {}).get("podIPs", ())]
+            if hosts and states.ending_of(pod) is None and listener_word(hosts):
+                return hosts
+        return []
 
     def _meet(self, start: _Start, pod: Document) -> None:
         start.pod = pod["metadata"]["name"]
@@ -258,16 +264,23 @@ class JobLauncher:
 
     def _probe(self, start: _Start, pod: Document) -> MemberWait | None:
         if problem := policy_problem(self._api.find("networkpolicies"), pod["metadata"]["labels"]):
-            self._refuse(NOT_ISOLATED, problem)
+            self._refuse(NOT_ISOLATED.format(Way.POLICY.value), problem)
         listener = self._listener()
-        if listener is None:
+        if not listener:
             return _NO_LISTENER
-        isolation = release_if_isolated(pod["status"]["podIP"], start.keys, listener)
-        start.is_released = isolation is Isolation.PROVEN
-        if isolation is Isolation.ABSENT:
+        try:
+            openings = release_if_isolated(pod["status"]["podIP"], start.keys, listener, self._api.namespace)
+        except LinkError:  # the probe does not listen yet
+            return None
+        except UnprovenError as error:
+            return states.waiting(PodWait.START, f"it waits for an answer of {error}")
+        start.is_released = not openings
+        if openings:
             start.open_since = start.open_since or time.monotonic()
             if time.monotonic() - start.open_since > ENFORCEMENT_SECONDS:
-                self._refuse(NOT_ISOLATED, f"{start.pod} still reaches the listener after {ENFORCEMENT_SECONDS:g} s")
+                details = "; ".join(opening.detail for opening in openings)
+                message = NOT_ISOLATED.format(openings[0].way.value)
+                self._refuse(message, f"after {ENFORCEMENT_SECONDS:g} s, {start.pod} {details}")
         return None
 
     def _replace(self, start: _Start, ending: Ending, pod: Document | None) -> None:

@@ -1,39 +1,46 @@
 """The probe of a training pod, from the agent's image. The job's image starts only after it.
 
-It tries the connections that the member asks for, and exits with 0 only when the member says so. `isolation` has the
-member's part.
+It tries the connections that the member asks for, reports what it sees, and exits with 0 only when the member says so.
+`isolation` has the member's part.
 """
 
-import errno
 import os
-import socket
 import sys
 import time
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from typing import Final
 
+from fedjob_client._pods.kubernetes.network import Interface, Resolver, Target, is_blocked, own_interfaces, own_resolver
 from fedjob_client._pods.link import Link, LinkError, accept
 from fedjob_protocol.wire import Message
 
 PROBE_PORT: Final = 8471
 PROBE_SECONDS: Final = 120.0
 """The time after which a probe gives up, and so frees the pod's GPUs."""
-_BLOCKED: Final = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EPERM, errno.EACCES)
-"""The errors by which a network rejects a connection. Others, such as a lack of memory, prove nothing."""
 
 
-class ProbeOrder(Message):
-    """An address to try for some seconds. Without one, the pod may start."""
+class Trial(Message):
+    """Targets to try at once, for some seconds."""
 
-    address: tuple[str, int] | None = None
+    namespace: str
+    targets: tuple[Target, ...] = ()
     seconds: float = 0
 
 
-class ProbeResult(Message):
-    """The answer to a `ProbeOrder` with an address."""
+class ProbeOrder(Message):
+    """A message of the member. Without a trial, the pod may start."""
 
-    is_blocked: bool
+    trial: Trial | None = None
+
+
+class ProbeResult(Message):
+    """The answer to a `Trial`."""
+
+    reached: tuple[Target, ...]
+    interfaces: tuple[Interface, ...]
+    resolver: Resolver | None
 
 
 def is_released(environment: Mapping[str, str]) -> bool:
@@ -47,16 +54,18 @@ def is_released(environment: Mapping[str, str]) -> bool:
 
 
 def _obey(link: Link) -> None:
-    while (order := ProbeOrder.model_validate_json(link.receive())).address:
-        link.send(ProbeResult(is_blocked=_is_blocked(order.address, order.seconds)))
+    while trial := ProbeOrder.model_validate_json(link.receive()).trial:
+        link.send(_result_of(trial))
 
 
-def _is_blocked(address: tuple[str, int], seconds: float) -> bool:
-    try:
-        socket.create_connection(address, seconds).close()
-    except OSError as error:
-        return isinstance(error, TimeoutError) or error.errno in _BLOCKED
-    return False
+def _result_of(trial: Trial) -> ProbeResult:
+    with ThreadPoolExecutor(len(trial.targets) or 1) as pool:
+        blocked = list(pool.map(lambda target: is_blocked(target, trial.seconds), trial.targets))
+    return ProbeResult(
+        reached=tuple(target for target, is_closed in zip(trial.targets, blocked, strict=True) if not is_closed),
+        interfaces=tuple(own_interfaces()),
+        resolver=own_resolver(trial.namespace),
+    )
 
 
 if __name__ == "__main__":

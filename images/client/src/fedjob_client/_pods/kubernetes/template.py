@@ -1,6 +1,6 @@
 """The rules for a site's template of training pods. Nothing in it may give the job's code a key or a network.
 
-The rules list what is allowed, since Kubernetes keeps adding fields. No Secret is among that: a pod without a network
+The rules list what is allowed, since Kubernetes keeps adding fields. No Secret is among that: a pod without egress
 needs no credentials.
 """
 
