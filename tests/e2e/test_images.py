@@ -21,9 +21,11 @@ MOST_MB = {"operator": 135, "aggregator": 320, "client": 545, "server": 550}
 OPENSHIFT, OTHER_GROUP = "1000770000:0", "4321:4321"
 SECONDS = 480.0
 REQUEST = """
-import sys, urllib.request
+import pathlib, sys, urllib.request
 url, *body = sys.argv[1:]
 request = urllib.request.Request(url, *map(str.encode, body), headers={"Content-Type": "application/json"})
+if (file := pathlib.Path("/data/owner-token")).exists():
+    request.add_header("Fedjob-Token", file.read_text().strip())
 print(urllib.request.urlopen(request, timeout=300).read().decode())
 """
 LIBRARIES = """

@@ -79,7 +79,7 @@ class Server:
     def is_up(self) -> bool:
         assert self.process.poll() is None, self.output()
         try:
-            return self.status() != ""
+            return self.status().startswith("Federated")
         except OSError:
             return False
 
@@ -91,6 +91,8 @@ class Server:
 
     def call(self, method: str, path: str, body: bytes | None, **headers: str) -> tuple[int, str]:
         given = {name.replace("_", "-"): value for name, value in headers.items()}
+        if (file := self.folder / "owner-token").exists():
+            given.setdefault("Fedjob-Token", file.read_text(encoding="ascii").strip())
         answer = requests.request(method, self.url + path, data=body, headers=given, timeout=30, verify=self._authority)
         return answer.status_code, answer.text
 

@@ -13,10 +13,16 @@ def run_server(options: ServerOptions, forks: ForkServer) -> None:
         urls = server.urls
         folder = options.folder or DEFAULT_FOLDER
 
+        source = server.token_source
+        token_hint = (
+            [f"the page, and requests in the header Fedjob-Token, need the token in {source}"] if source else []
+        )
+
         async def serve() -> None:
             answer(
                 {"urls": urls, "folder": str(folder)},
                 f"serving at {urls[0]}, {folder}",
+                *token_hint,
                 *server.join_hints(),
             )
             await server.run()

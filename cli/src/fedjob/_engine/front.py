@@ -46,6 +46,11 @@ async def keep_aggregator(pods: LocalPods, template: FederatedJob, folder: RunFo
     raise AssertionError  # never reached, since `count` has no end
 
 
+def operator_token(job_key: str, index: int = 0) -> str:
+    """Return the credential that opens all routes of an aggregator, until the server ends."""
+    return credential(job_key, pod_holder(PodRole.AGGREGATOR, index))
+
+
 async def send_report(
     root: str, index: int, job_key: str, report: SessionReport, *, wait: float
 ) -> SessionInstruction | None:
@@ -53,10 +58,7 @@ async def send_report(
 
     The aggregator may hold its answer for ``wait`` seconds, until a user has requested a session.
     """
-    headers = {
-        routes.TOKEN_HEADER: credential(job_key, pod_holder(PodRole.AGGREGATOR, index)),
-        **routes.VERSIONS,
-    }
+    headers = {routes.TOKEN_HEADER: operator_token(job_key, index), **routes.VERSIONS}
     url = f"{root}{routes.SESSIONS_PATH}?wait={wait:g}"
     body = report.model_dump(mode="json", by_alias=True)
     try:

@@ -57,8 +57,8 @@ def check_registration(host: str, groups: Sequence[External] = (), environment: 
         raise UsageError(str(error)) from error
 
 
-def check_member_tokens(members: Sequence[str]) -> None:
-    """Check that each member has a token of its own in the folder in ``FEDJOB_MEMBER_TOKENS``.
+def check_member_tokens(members: Sequence[str]) -> set[str]:
+    """Check that each member has a token of its own in the folder in ``FEDJOB_MEMBER_TOKENS``; return the tokens.
 
     Raises:
         FedjobError: If one has none, or that of another one.
@@ -77,6 +77,7 @@ def check_member_tokens(members: Sequence[str]) -> None:
         if other := owners.get(token):
             raise UsageError(f"the members {other} and {name} have the same token")
         owners[token] = name
+    return set(owners)
 
 
 def open_address(host: str, port: int, *, option: str, environment: Mapping[str, str] = os.environ) -> socket.socket:

@@ -14,23 +14,26 @@ import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final, NoReturn
 
 from pydantic import ValidationError
 
-from fedjob._engine.front import keep_aggregator, send_report
+from fedjob._engine.front import keep_aggregator, operator_token, send_report
 from fedjob._engine.listening import (
     algorithm_hints,
     algorithm_option,
     check_certificate,
+    check_member_tokens,
     check_registration,
     open_address,
     public_url,
     script_options,
 )
 from fedjob._engine.loop import execute
+from fedjob._engine.owner_token import owner_token
 from fedjob._engine.preparation import created, note_lost_certificate, with_certificate
 from fedjob._engine.security import TLS_CERT_VARIABLE
 from fedjob._engine.sessions import (
@@ -66,6 +69,8 @@ from fedjob_protocol._messages.registration import (
     EXTERNAL_GROUPS_VARIABLE,
     MAX_HISTORY,
     MEMBER_TOKENS_VARIABLE,
+    OWNER_TOKEN_VARIABLE,
+    REGISTRATION_TOKEN_VARIABLE,
     SessionInstruction,
     SessionReport,
     SessionState,
@@ -79,6 +84,7 @@ from fedjob_protocol._runtime.forkserver import ForkServer
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import IS_UNIX
+from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.aggregator_api import checkpoint_name
 
 WAIT_SECONDS: Final = 20.0
@@ -96,14 +102,21 @@ class SessionServer:
         folder: Folder of the server, with one subfolder per session.
         settings: Settings of the local processes.
         options: Options of the command.
+        token_source: The variable or file with the owner's token; empty if there is none.
 
     Raises:
         FedjobError: If a session in the folder cannot be read.
     """
 
     def __init__(
-        self, template: FederatedJob, folder: RunFolder, settings: LocalSettings, options: ServerOptions
+        self,
+        template: FederatedJob,
+        folder: RunFolder,
+        settings: LocalSettings,
+        options: ServerOptions,
+        token_source: str = "",
     ) -> None:
+        self.token_source = token_source
         self._template = template
         self._folder = folder
         self._settings = settings
@@ -177,13 +190,14 @@ class SessionServer:
         """With ``--start-when-ready``, request the first session once the time to wait for clients is over."""
         if not self._options.starts_when_ready or self._history:
             return
+        ask = partial(request, headers={routes.TOKEN_HEADER: operator_token(self._settings.job_key)})
         while True:
             await asyncio.sleep(1.0)
             with suppress(FedjobError, ValueError):
-                listed = json.loads(await request(self._url + routes.REGISTER_PATH, "the aggregator"))["clients"]
+                listed = json.loads(await ask(self._url + routes.REGISTER_PATH, "the aggregator"))["clients"]
                 if sum(client["state"] == "connected" for client in listed) >= min_clients(self._template.spec):
                     await asyncio.sleep(self._template.spec.join_wait_seconds)
-                    await request(self._url + routes.TRAINING_PATH, "the aggregator", body={})
+                    await ask(self._url + routes.TRAINING_PATH, "the aggregator", body={})
 
     async def _accept_request(self) -> None:
         """Wait for a request, and create the job of its session, or report why that is not possible.
@@ -279,8 +293,9 @@ class SessionServer:
         self._stopped.clear()
         try:
             with folder.prepare(), observer().training(folder.path) as show:
-                # `fedjob stop` posts to "stop" below this URL.
-                folder.page_file.write_text(f"{self._url}{routes.TRAINING_PATH}/", encoding="ascii")
+                # `fedjob stop` posts to "stop" below this URL, with the token.
+                access = f"{self._url}{routes.TRAINING_PATH}/\n{operator_token(self._settings.job_key)}"
+                write_durably(folder.page_file, [access.encode()])
 
                 def on_change(job: FederatedJob, earlier: FederatedJobStatus) -> None:
                     self._record_progress(session_summary(number, job, metric_before), job.status)
@@ -356,15 +371,20 @@ def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionSe
         folder.prepare(lambda: check_sessions(template, folder)),
         open_address(options.host, options.port, option="--port", environment=environment) as listening,
     ):
+        common_token = os.environ.get(REGISTRATION_TOKEN_VARIABLE)
+        tokens = check_member_tokens(external_of(template).members) | (
+            {common_token.strip()} if common_token else set()
+        )
+        token, token_source = owner_token(folder.path, tokens) or ("", "")
         needed_clients = 0 if options.places else min_clients(template.spec)
         places = num_clients(template.spec)  # the least number of client indices in a session
         settings = LocalSettings(
             folder=folder.path.resolve(),
             trainer_path=str(home),
             forks=forks,
-            environment=environment | _member_variables(template),
+            environment=environment | _member_variables(template) | {OWNER_TOKEN_VARIABLE: token},
             listening=listening,
             sessions=("--sessions", f"--session-clients={needed_clients}", f"--session-places={places}"),
             members_folder=folder.path.resolve(),
         )
-        yield SessionServer(template, folder, settings, options)
+        yield SessionServer(template, folder, settings, options, token_source)

@@ -29,6 +29,7 @@ from fedjob._observer import observer, option
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, read_job
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_protocol._codes.routes import TOKEN_HEADER
 from fedjob_protocol._numerics.tensors import Block
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.job_folder import MANIFEST_FILE, FolderError, check_format
@@ -79,7 +80,7 @@ class RunFolder:
         self.options_file = path / "run-options.json"
         """The options of `fedjob run`, for `fedjob resume`."""
         self.page_file = path / "run" / "page"
-        """The URL of the page while `fedjob run` runs the job."""
+        """The URL of the page while the job runs; under `fedjob server` with a token on a second line."""
         self.continuation_file = path / "run" / "continue"
         """The command that continues the job, once it is interrupted or has failed."""
         self.log_starts_file = path / "run" / "log-starts"
@@ -177,8 +178,8 @@ class RunFolder:
         if not self.is_running():
             raise UsageError(f"{self.path}: nothing runs this job")
         try:
-            url = self.page_file.read_text(encoding="ascii")
-            call(f"{url}stop", "the process that runs this job", body={})
+            url, _, token = self.page_file.read_text(encoding="ascii").partition("\n")
+            call(f"{url}stop", "the process that runs this job", headers={TOKEN_HEADER: token}, body={})
         except (FedjobError, OSError, ValueError) as error:
             raise ProgramError(f"{self.path}: {error}; press Ctrl-C where it runs") from error
         deadline = time.monotonic() + STOP_SECONDS

@@ -11,6 +11,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -22,7 +23,7 @@ from fedjob_aggregator._aggregation.own_class import import_own_class
 from fedjob_aggregator._http.access import Access
 from fedjob_aggregator._http.clients import clients_routes, member_routes
 from fedjob_aggregator._http.queries import query_routes
-from fedjob_aggregator._http.status_page import health_routes, page_routes, roster_routes, training_routes
+from fedjob_aggregator._http.status_page import health_routes, page_routes, refused_page, roster_routes, training_routes
 from fedjob_aggregator._http.v1 import v1_routes
 from fedjob_aggregator._members.groups import DEFAULT_MAX_CLIENTS, Group, open_group
 from fedjob_aggregator._members.registry import DEFAULT_MAX_PER_HOST, Registrations
@@ -83,6 +84,8 @@ class Settings(ServerSettings):
     index."""
     token: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Credential of the operator in the header ``Fedjob-Token``; ``None``: no request needs a credential."""
+    owner_token: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
+    """Token for the routes outside ``/v1``."""
     key: Annotated[str | None, NO_OPTION] = field(default=None, repr=False)
     """Key of the credentials of clients, readers and standbys."""
     authority: Annotated[str | None, NO_OPTION] = None
@@ -153,6 +156,6 @@ def create_app(settings: Settings, service: Service) -> Application:
         routers.append(roster_routes(service))
     if desk is not None:
         routers.append(training_routes(desk))
-    members = service.registrations
-    access = Access(settings.token, settings.key, members.admitted_index, members.index_of, service.reach)
-    return Application("FederatedJob aggregator", routers, access.check, is_documented=is_for_people)
+    access = Access(settings.token, settings.key, settings.owner_token, service.registrations, service.reach)
+    refused = partial(refused_page, has_page=desk is not None)
+    return Application("FederatedJob aggregator", routers, access.check, refused=refused, is_documented=is_for_people)

@@ -23,6 +23,7 @@ from fedjob_protocol._http.application import describe
 from fedjob_protocol._http.server import HttpServer, open_ports, server_config
 from fedjob_protocol._messages.registration import (
     EXTERNAL_GROUPS_VARIABLE,
+    OWNER_TOKEN_VARIABLE,
     REGISTRATION_TOKEN_VARIABLE,
     ExternalGroups,
     members_variable,
@@ -51,7 +52,8 @@ from fedjob_protocol.config import TERMINATION_LOG_VARIABLE
 
 PROGRAM = "fedjob-aggregator"
 EPILOGUE = f"""{TOKEN_VARIABLE} is the credential of the operator, {AGGREGATOR_KEY_VARIABLE} the key with which
-the credentials of all other programs are verified. Without these variables, requests need no credential."""
+the credentials of all other programs are verified. Without these variables, requests need no credential.
+{OWNER_TOKEN_VARIABLE} opens the page, the list of clients and the training sessions."""
 HUB_EPILOGUE = f"{TOKEN_VARIABLE} is the credential of the coordinator. Without it, the hub writes one to its folder."
 
 main = program(PROGRAM, epilogue=EPILOGUE)
@@ -70,7 +72,8 @@ def run(*, options: Settings = Settings()) -> None:
     groups = _groups(options.max_clients, is_job=serves_one_job)
     key = os.environ.get(AGGREGATOR_KEY_VARIABLE) or None
     authority, tls = _pod_tls(options)
-    settings = replace(options, token=token, key=key, groups=groups, authority=authority)
+    owner_token = os.environ.get(OWNER_TOKEN_VARIABLE, "").strip() or None
+    settings = replace(options, token=token, owner_token=owner_token, key=key, groups=groups, authority=authority)
     if options.max_clients == DEFAULT_MAX_CLIENTS:  # a job may have more slots
         slots = sum(group.external.count for group in groups)
         settings = replace(settings, max_clients=max(slots, DEFAULT_MAX_CLIENTS))

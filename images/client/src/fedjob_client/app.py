@@ -37,6 +37,7 @@ from fedjob_protocol._http.server import (
     check_same_origin,
     server_config,
 )
+from fedjob_protocol._privacy.credentials import TOKEN_VARIABLE
 from fedjob_protocol._runtime.concurrency import background
 from fedjob_protocol._runtime.process import EXIT_FATAL, announce, base_url, exit_now
 from fedjob_protocol.config import Role
@@ -105,13 +106,16 @@ def _exit_if_failed(member: asyncio.Task[None]) -> None:
 
 
 def _check_access(settings: Settings, public: Collection[str], method: str, path: str, headers: Headers) -> None:
-    """Check the token of a request, except for public paths; if the client has none, refuse foreign web pages."""
-    if settings.token is None:
+    """Check the token of a request, except for public paths; if the client needs none, refuse foreign web pages."""
+    if settings.is_open:
         check_host(headers.get("Host", ""), settings.client_url)
         if path.startswith("/v1") and method != "GET":
             check_same_origin(headers)
     elif path not in public and not settings.accepts(headers.get(routes.TOKEN_HEADER)):
-        raise Refusal(ErrorCode.BAD_TOKEN, f"this client requires its token in the header {routes.TOKEN_HEADER}")
+        problem = f"this client requires its token in the header {routes.TOKEN_HEADER}"
+        if settings.token is None:
+            problem += f", since other machines can reach it; start it with {TOKEN_VARIABLE}, or with --host 127.0.0.1"
+        raise Refusal(ErrorCode.BAD_TOKEN, problem)
 
 
 def serve(

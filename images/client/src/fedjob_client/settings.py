@@ -148,9 +148,16 @@ class Settings(ServerSettings):
                     f"it with --insecure ({INSECURE_VARIABLE}=1)"
                 )
 
+    @property
+    def is_open(self) -> bool:
+        """True if callers need no token. The registration token is no substitute, since other sites have it too."""
+        return self.token is None and (self.registration_token is None or _is_loopback(self.host))
+
     def accepts(self, token: str | None) -> bool:
         """Return whether callers may use ``/v1`` with a token; compare it in constant time."""
-        return self.token is None or hmac.compare_digest((token or "").encode("latin-1"), self.token.encode())
+        if self.token is None:
+            return self.is_open
+        return hmac.compare_digest((token or "").encode("latin-1"), self.token.encode())
 
 
 def trial_settings(state_dir: Path) -> Settings:

@@ -261,6 +261,7 @@ class Application:
         check: Checks the credentials.
         is_documented: Whether to serve the OpenAPI document.
         lifespan: Runs around the time that the application serves.
+        refused: Returns the answer to a refused request with these headers.
     """
 
     def __init__(
@@ -271,8 +272,10 @@ class Application:
         *,
         is_documented: bool,
         lifespan: Callable[["Application"], AbstractAsyncContextManager[None]] | None = None,
+        refused: Callable[[Refusal, Headers], Response] = lambda refusal, _headers: problem(refusal),
     ) -> None:
         self.state = State()
+        self._refused = refused
         self._title = title
         self._check = check
         self._described = [copy(route) for router in routers for route in router.routes if isinstance(route, APIRoute)]
@@ -315,14 +318,14 @@ class Application:
                 message["headers"] = [*others, *_VERSIONS]
             await send(message)
 
+        headers = Headers(scope=scope)
         try:
-            headers = Headers(scope=scope)
             self._check(scope["method"], scope["path"], headers)
             if scope["path"].startswith("/v1"):
                 routes.check_protocol(headers)
             await self.router(scope, receive, send_with_protocol)
         except Refusal as refusal:
-            await problem(refusal)(scope, receive, send_with_protocol)
+            await self._refused(refusal, headers)(scope, receive, send_with_protocol)
         except HTTPException as error:
             await _no_route(scope, error)(scope, receive, send_with_protocol)
         except Exception:

@@ -33,7 +33,8 @@ EXTERNAL_GROUPS_VARIABLE: Final = "FEDJOB_EXTERNAL_GROUPS"
 REGISTRATION_TOKEN_VARIABLE: Final = "FEDJOB_REGISTRATION_TOKEN"  # noqa: S105 - the variable's name
 """Environment variable with the token for registration. An aggregator with groups has one variable per group, see
 `registration_variable`."""
-
+OWNER_TOKEN_VARIABLE: Final = "FEDJOB_OWNER_TOKEN"  # noqa: S105 - the variable's name
+"""Environment variable of an aggregator with the token for its page, its list of clients and its training sessions."""
 
 MEMBER_TOKENS_VARIABLE: Final = "FEDJOB_MEMBER_TOKENS"
 """Environment variable of `fedjob run` with the folder that has a file with the token of each member."""

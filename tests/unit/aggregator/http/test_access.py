@@ -4,7 +4,9 @@ import pytest
 
 from fedjob_aggregator._app import Settings, create_app, create_service
 from fedjob_aggregator._http.access import RIGHTS, may
+from fedjob_aggregator._members.groups import open_group
 from fedjob_protocol._privacy.credentials import credential, model_holder
+from tests.support.routes import requests_for
 from tests.unit.aggregator.harness import KEY, SECRETS, running
 
 REQUESTS = {
@@ -66,17 +68,51 @@ def test_the_table_has_every_route(tmp_path):
         service.store.close()
 
 
-async def test_only_health_is_served_without_a_credential(tmp_path):
-    async with running(tmp_path / "lab") as lab:
-        paths = (await lab.get("/openapi.json"))["paths"]
-    requests = {(method.upper(), path) for path, operations in paths.items() for method in operations}
-    async with running(tmp_path / "job", **SECRETS, groups=()) as job:
-        answered = {
-            (method, path)
-            for method, path in requests | {("GET", "/"), ("GET", "/openapi.json")}
-            if (await job.call(method, path))[0] not in {401, 404, 405}
+DOOR = (open_group(token="door"),)
+HEALTH = {("GET", "/health"), ("GET", "/ready"), ("HEAD", "/health"), ("HEAD", "/ready")}
+OWNED = {**SECRETS, "groups": DOOR, "sessions": True, "owner_token": "mine"}
+
+
+async def answered(folder, settings, headers):
+    """Return the requests for any route of an aggregator that get past its check of credentials."""
+    async with running(folder, **settings) as api:
+        requests = requests_for(create_app(Settings(folder=folder, **settings), api.service))
+        return {
+            each
+            for each in requests
+            if (await api.call(*each, json={"boot_id": "b"}, headers=headers))[0] not in {401, 403}
         }
-    assert answered == {("GET", "/health"), ("GET", "/ready")}
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{**SECRETS, "groups": ()}, {**SECRETS, "groups": DOOR}, OWNED, {**OWNED, "owner_token": None}],
+    ids=["pods", "members", "server", "server without an owner"],
+)
+@pytest.mark.parametrize("headers", [{}, {"Fedjob-Token": ""}, {"Accept": "text/html"}])
+async def test_only_health_is_served_without_a_token(tmp_path, settings, headers):
+    assert await answered(tmp_path, settings, headers) == HEALTH
+
+
+async def test_the_token_of_the_sites_only_registers(tmp_path):
+    assert await answered(tmp_path, OWNED, {"Fedjob-Token": "door"}) - HEALTH == {
+        ("POST", "/clients"),
+        ("POST", "/client"),
+    }
+
+
+async def test_the_owner_lists_under_any_name_of_the_server_but_commands_no_round(tmp_path):
+    headers = {"Fedjob-Token": "mine", "Host": "federation.example.org"}
+    async with running(tmp_path, **OWNED) as api:
+        assert await api.get("/clients", headers=headers) == {"clients": []}
+        assert (await api.call("GET", "/v1/state", headers=headers))[0] == 401
+        for shown in ("door", credential(KEY, "client/0")):
+            assert (await api.call("GET", "/clients", headers={"Fedjob-Token": shown}))[0] == 401
+
+
+async def test_a_token_of_the_owner_counts_even_if_clients_need_none(tmp_path):
+    async with running(tmp_path, **SECRETS, sessions=True, owner_token="mine") as api:
+        assert (await api.call("POST", "/training"))[0] == 401
 
 
 @pytest.mark.parametrize("path", ["8", "latest", "07", "7/", "\u0667"])

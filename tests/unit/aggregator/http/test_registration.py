@@ -223,11 +223,11 @@ async def test_the_client_listing_contains_no_secret(tmp_path):
         assert answer["token"] not in listed
 
 
-async def test_a_job_lists_its_members_without_addresses_to_those_who_may_register(tmp_path):
-    async with running(tmp_path, **SECRETS, groups=(open_group(token="door"),)) as api:
+async def test_a_job_lists_its_members_without_addresses_to_its_owner(tmp_path):
+    async with running(tmp_path, **SECRETS, groups=(open_group(token="door"),), owner_token="mine") as api:
         await register(api, **{"Fedjob-Token": "door"})
-        assert (await api.call("GET", "/clients", **as_client("wrong")))[0] == 401
-        (listed,) = (await api.call("GET", "/clients", **as_client("door")))[1]["clients"]
+        assert (await api.call("GET", "/clients", **as_client("door")))[0] == 401
+        (listed,) = (await api.call("GET", "/clients", **as_client("mine")))[1]["clients"]
         assert (listed["client"], listed["state"]) == (0, "connected")
         assert not listed["host"]
         assert not listed.get("client_url")

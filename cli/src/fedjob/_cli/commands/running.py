@@ -162,7 +162,8 @@ def server_command(**options: Any) -> None:
 
     POST /training, or the button on the page, starts a training session. FILE is a manifest with one client group,
     which describes the clients that register. Without FILE, a small network learns handwritten digits. If the
-    environment variable FEDJOB_REGISTRATION_TOKEN is set, clients need this token to register.
+    environment variable FEDJOB_REGISTRATION_TOKEN is set, clients need this token to register. All other requests
+    then need the owner's token: FEDJOB_OWNER_TOKEN, or else the one that the server writes to owner-token in --dir.
     """
     with fork_server() as forks:
         from fedjob._cli.server import run_server

@@ -1,5 +1,8 @@
 """Authorization: which holder of a credential may use which route.
 
+Every request needs a token, unless `PUBLIC` names its route. The routes outside ``/v1`` are for the aggregator's
+*owner*, who starts, stops and lists. They are open only if the owner has no token, and clients need none either.
+
 The operator has a token of its own. Every other credential names its *holder*, such as ``client/3``, and is verified
 with a key. So a client can upload only under its own index.
 
@@ -8,7 +11,6 @@ share their clients, its *reach* is that group. A member's credential has the bo
 index is looked up.
 """
 
-import hmac
 import re
 from collections.abc import Callable
 from types import MappingProxyType
@@ -17,13 +19,21 @@ from typing import Final
 from starlette.datastructures import Headers
 from starlette.routing import compile_path
 
+from fedjob_aggregator._members.groups import same_secret
+from fedjob_aggregator._members.registry import Registrations
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
-from fedjob_protocol._http.server import check_host
+from fedjob_protocol._http.server import check_host, check_reader, check_same_origin
+from fedjob_protocol._messages.registration import OWNER_TOKEN_VARIABLE
 from fedjob_protocol._privacy.credentials import AGGREGATOR, READER, holder_of, member_boot_id, named_range
 
 _CLIENTS: Final = "client/*"
 _OWN_CLIENT: Final = "client/{client}"
+
+PUBLIC: Final = frozenset(
+    {("GET", routes.HEALTH_PATH), ("GET", routes.READY_PATH), ("POST", routes.REGISTER_PATH), ("POST", "/client")}
+)
+"""Health, and the registration, which checks the token of the client's group itself."""
 
 RIGHTS: Final = MappingProxyType(
     {
@@ -75,47 +85,63 @@ def _own_clients(hosted: range) -> range:
 
 
 class Access:
-    """Checks the credential of each request to ``/v1``.
+    """Checks the credential of each request.
 
     Args:
         token: Credential of the operator; ``None``: no request needs one.
         key: Key of all other credentials; ``None``: there are none.
-        member_index: Returns the index of a member, from its boot id.
-        polling_index: The same for polls, whose route checks the member's token itself; by default ``member_index``.
-        reach: Returns the clients for which a host may answer; by default its own.
+        owner_token: Token of the owner, if there is one.
+        members: The registered clients.
+        reach: Returns the clients for which a host may answer.
     """
 
     def __init__(
         self,
         token: str | None,
         key: str | None,
-        member_index: Callable[[str], int | None],
-        polling_index: Callable[[str], int | None] | None = None,
-        reach: Callable[[range], range] = _own_clients,
+        owner_token: str | None,
+        members: Registrations,
+        reach: Callable[[range], range],
     ) -> None:
         self._token = token
         self._key = key
-        self._member_index = member_index
-        self._polling_index = polling_index or member_index
+        self._owner_token = owner_token
+        self._members = members
         self._reach = reach
 
     def check(self, method: str, path: str, headers: Headers) -> None:
-        """Check the credential of a request, or its ``Host`` if the aggregator has no token.
+        """Check the credential of a request, or where it comes from if it needs none.
 
         Raises:
             Refusal: ``bad-token``: it is not valid for this job. ``forbidden``: its holder may not do this.
         """
+        shown = headers.get(routes.TOKEN_HEADER, "")
         if self._token is None:
             check_host(headers.get("Host", ""))
+        elif same_secret(self._token, shown):  # the operator
             return
         if not path.startswith("/v1"):
+            self._check_owner("GET" if method == "HEAD" else method, path, headers)
+        elif self._token is not None:
+            self._check_holder(method, path, shown)
+
+    def _check_owner(self, method: str, path: str, headers: Headers) -> None:
+        if (method, path) in PUBLIC:
             return
-        shown = headers.get(routes.TOKEN_HEADER, "")
-        is_operator = hmac.compare_digest(shown.encode(), self._token.encode())
-        if is_operator:
+        if self._owner_token and same_secret(self._owner_token, headers.get(routes.TOKEN_HEADER)):
             return
-        is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)
-        holder = self._holder(shown, self._polling_index if is_poll else self._member_index)
+        is_open = self._owner_token is None and (self._token is None or self._members.admits(None))
+        if not is_open:
+            wanted = f"the owner's token ({OWNER_TOKEN_VARIABLE}), not a client's"
+            raise Refusal(ErrorCode.BAD_TOKEN, f"the header {routes.TOKEN_HEADER} must have {wanted}")
+        if method == "GET":
+            check_reader(headers)
+        else:
+            check_same_origin(headers)
+
+    def _check_holder(self, method: str, path: str, shown: str) -> None:
+        is_poll = (method, path) == ("PUT", routes.CLIENTS_PATH)  # its route checks the member's token itself
+        holder = self._holder(shown, self._members.index_of if is_poll else self._members.admitted_index)
         if holder is None:
             raise Refusal(ErrorCode.BAD_TOKEN, f"{routes.TOKEN_HEADER} is missing or not valid for this job")
         if not may(holder, method, path, self._reach):

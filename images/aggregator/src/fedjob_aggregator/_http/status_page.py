@@ -1,21 +1,23 @@
 """The status page and other routes for people: health, training sessions, and forms that work with curl.
 
-The page loads nothing from other servers and runs no scripts; it reloads itself every few seconds.
+The page loads nothing from other servers; it reloads itself every few seconds. If it needs the owner's token, a browser
+first gets a page without data, whose script asks for the token and then fetches the pages with it.
 
 The desk passes requests for sessions to the process that runs them, and keeps that process's latest report.
 ``POST /aggregate`` is apart from all that: it averages linear models, each with a weight ``w`` and a bias ``b``.
 """
 
-from collections.abc import Sequence
+import secrets
+from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from functools import lru_cache
-from types import MappingProxyType
 from typing import Annotated, Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from fastapi import APIRouter
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
 
@@ -34,7 +36,6 @@ from fedjob_protocol._http.application import (
     read_message,
     wait_seconds,
 )
-from fedjob_protocol._http.server import check_reader, check_same_origin
 from fedjob_protocol._messages.registration import (
     ListedClient,
     SessionInstruction,
@@ -138,14 +139,9 @@ def _mean(values: Sequence[float], weights: Sequence[int]) -> float:
 # Pages
 
 SHOWN_ROUNDS: Final = 50
-PAGE_HEADERS: Final = MappingProxyType(
-    {
-        "Content-Security-Policy": (
-            "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
-        ),
-        "X-Content-Type-Options": "nosniff",
-        "Referrer-Policy": "same-origin",
-    }
+_POLICY: Final = (
+    "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; base-uri 'none'; form-action 'self'; "
+    "frame-ancestors 'none'"
 )
 _TEMPLATES: Final = Environment(loader=PackageLoader(__package__), autoescape=True, undefined=StrictUndefined)
 
@@ -154,7 +150,25 @@ Cells: TypeAlias = tuple[object, ...]
 
 def _render(template: str, status: int = 200, **values: object) -> HTMLResponse:
     """Return a page from the folder ``templates``, with all values escaped."""
-    return HTMLResponse(_TEMPLATES.get_template(template).render(routes=routes, **values), status, PAGE_HEADERS)
+    nonce = secrets.token_hex(16)
+    headers = {
+        "Content-Security-Policy": f"{_POLICY}; script-src 'nonce-{nonce}'",
+        "X-Content-Type-Options": "nosniff",
+        "Referrer-Policy": "same-origin",
+        "Cache-Control": "no-store",
+    }
+    return HTMLResponse(_TEMPLATES.get_template(template).render(routes=routes, nonce=nonce, **values), status, headers)
+
+
+def _is_browser(headers: Headers) -> bool:
+    return "text/html" in headers.get("Accept", "")
+
+
+def refused_page(refusal: Refusal, headers: Headers, *, has_page: bool) -> Response:
+    """Answer a refused request. A browser without the owner's token gets the page that asks for it."""
+    if has_page and refusal.code is ErrorCode.BAD_TOKEN and _is_browser(headers):
+        return _render("token.html", refusal.code.status)
+    return problem(refusal)
 
 
 def status_line(state: AggregatorState) -> str:
@@ -198,11 +212,14 @@ def _session_row(summary: SessionSummary) -> Cells:
     return summary.number, summary.state, summary.clients, summary.rounds, metric, settings
 
 
-def training_page(state: SessionState, refusal: Refusal | None = None) -> HTMLResponse:
-    """Return the page with the form that starts a session, and the refusal of the last request."""
+def training_page(
+    state: SessionState, refusal: Refusal | None = None, entered: Mapping[str, str] | None = None
+) -> HTMLResponse:
+    """Return the page with the form that starts a session; after a refusal, with its reason and what was entered."""
     status = 200 if refusal is None else refusal.code.status
     detail = None if refusal is None else refusal.detail
-    return _render("training.html", status, state=state, fields=TrainingRequest.model_fields, problem=detail)
+    fields = {name: (entered or {}).get(name, "") for name in TrainingRequest.model_fields}
+    return _render("training.html", status, state=state, fields=fields, problem=detail)
 
 
 # Routes
@@ -247,7 +264,6 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
     @router.get("/", include_in_schema=False)
     async def page(request: Request) -> Response:
         """Return the page of a server of sessions; otherwise, and for ``Accept: text/plain``, one line."""
-        check_reader(request.headers)
         state = service.overview()
         if desk is None:
             return PlainTextResponse(status_line(state))
@@ -270,9 +286,8 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
         )
 
     @router.get(routes.REGISTER_PATH, **described(ListedClients))
-    async def clients(request: Request) -> Response:
+    async def clients(_request: Request) -> Response:
         """Return the registered clients, oldest first."""
-        check_reader(request.headers)
         await registrations.settled()
         return answer(ListedClients(clients=registrations.shown()))
 
@@ -285,19 +300,13 @@ def page_routes(service: Service, desk: TrainingDesk | None) -> APIRouter:
 
 
 def roster_routes(service: Service) -> APIRouter:
-    """Return the list of a job's members. Its aggregator may be public, so the list needs a token."""
+    """Return the list of a job's members. If anyone may register, anyone may read it."""
     router = APIRouter(tags=["simple"])
     registrations = service.registrations
 
     @router.get(routes.REGISTER_PATH, **described(ListedClients))
-    async def clients(request: Request) -> Response:
-        """Return the registered clients without their addresses, to a caller that may register."""
-        token = request.headers.get(routes.TOKEN_HEADER)
-        needs_no_token = registrations.admits(None)
-        if needs_no_token:
-            check_reader(request.headers)
-        elif not registrations.admits(token):
-            raise Refusal(ErrorCode.BAD_TOKEN, f"send a registration token in the header {routes.TOKEN_HEADER}")
+    async def clients(_request: Request) -> Response:
+        """Return the registered clients without their addresses."""
         await registrations.settled()
         hidden = {"client_url": None, "host": ""}
         return answer(ListedClients(clients=[item.model_copy(update=hidden) for item in registrations.shown()]))
@@ -327,7 +336,6 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
         from fedjob_aggregator._http.proxy import Forwarded  # noqa: PLC0415 - aiohttp takes a while to import
 
         await desk.first_report()
-        check_same_origin(request.headers)
         headers = {"Content-Type": request.headers.get("Content-Type", "application/json")}
         body = await read_body(request, MAX_PREDICT_BYTES)
         query = f"?{request.url.query}" if request.url.query else ""
@@ -337,12 +345,13 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
     async def start(request: Request) -> Response:
         """Start a training session with the registered clients, unless one is in progress."""
         body = await read_body(request, MAX_FORM_BYTES)
-        is_browser = "text/html" in request.headers.get("Accept", "")
+        is_browser = _is_browser(request.headers)
+        entered = None
         try:
-            check_same_origin(request.headers)
-            instruction = await desk.ask(_training_request(body, request.headers.get("Content-Type", "")))
+            entered = _form_fields(body, request.headers.get("Content-Type", ""))
+            instruction = await desk.ask(_training_request(body, entered))
         except Refusal as refusal:
-            return training_page(desk.state, refusal) if is_browser else problem(refusal)
+            return training_page(desk.state, refusal, entered) if is_browser else problem(refusal)
         if is_browser:
             return RedirectResponse("/", 303, LAST_ANSWER)
         started = {"session": instruction.session, "status": desk.state, "clients": instruction.clients}
@@ -351,26 +360,31 @@ def training_routes(desk: TrainingDesk) -> APIRouter:
     @router.post(routes.STOP_PATH, **described(TrainingStopped, status=202))
     async def stop(request: Request) -> Response:
         """Stop the running session. Its last model is kept, and the next session continues with it."""
-        check_same_origin(request.headers)
         number = await desk.stop()
-        if "text/html" in request.headers.get("Accept", ""):
+        if _is_browser(request.headers):
             return RedirectResponse("/", 303, LAST_ANSWER)
         return JSONResponse({"session": number}, 202, LAST_ANSWER)
 
     return router
 
 
-def _training_request(body: bytes, content_type: str) -> TrainingRequest:
-    """Parse a form or JSON; empty fields of a form are left to the server."""
+def _form_fields(body: bytes, content_type: str) -> dict[str, str] | None:
+    """Return the fields of a form that are not empty; ``None`` if the body is JSON."""
     media_type = content_type.partition(";")[0].strip().lower()
     # `curl -d` labels JSON as a form, too.
-    is_json = media_type != "application/x-www-form-urlencoded" or body.lstrip().startswith(b"{")
+    if media_type != "application/x-www-form-urlencoded" or body.lstrip().startswith(b"{"):
+        return None
     try:
-        if is_json:
+        return dict(parse_qsl(body.decode("ascii"), max_num_fields=20))
+    except ValueError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"the form cannot be read: {error}") from None
+
+
+def _training_request(body: bytes, fields: Mapping[str, str] | None) -> TrainingRequest:
+    try:
+        if fields is None:
             return TrainingRequest.model_validate_json(body.strip() or b"{}")
-        return TrainingRequest.model_validate(dict(parse_qsl(body.decode("ascii"), max_num_fields=20)))
+        return TrainingRequest.model_validate(fields)
     except ValidationError as error:
         known = ", ".join(TrainingRequest.model_fields)
         raise Refusal(ErrorCode.BAD_REQUEST, f"{describe(error)}; the settings are {known}") from None
-    except ValueError as error:
-        raise Refusal(ErrorCode.BAD_REQUEST, f"the form cannot be read: {error}") from None
