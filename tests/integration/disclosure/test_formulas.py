@@ -2,7 +2,6 @@
 
 import pytest
 
-from fedjob_protocol.algorithms import AlgorithmError
 from tests.integration.disclosure.patients import patients
 from tests.support.disclosure.project import LocalProject
 
@@ -34,7 +33,7 @@ def table():
     ],
 )
 def test_the_only_patient_in_two_groups_is_refused_however_the_product_is_written(tmp_path, table, formula):
-    analysis = LocalProject(tmp_path, table, derived={"capped": "pmin(marker / 1000, statin)"}).ask(formula)
+    analysis = LocalProject(tmp_path, table).ask(formula)
     assert "minCell" in analysis.refusal
     assert analysis.exchanges == []
 
@@ -58,13 +57,9 @@ def test_ordinary_products_are_accepted(tmp_path, formula):
     assert LocalProject(tmp_path, patients(rows=180)).fit(formula).clearance.is_pooled
 
 
-def test_the_sign_of_a_computed_count_answers_no_guess(tmp_path):
-    table = patients()
-    project = LocalProject(tmp_path, table)
-    of_youngest = (1000 * table.age + table.marker).min()
-    below, above = (f"I(1000 * age + marker - {of_youngest + error:.2f}) ~ sex" for error in (-0.01, 0.01))
-    for formula in (below, above):
-        assert "not among the forms" in project.ask(formula, model="poisson").refusal
-    project.fit("I(visits + ill) ~ sex", model="poisson")
-    with pytest.raises(AlgorithmError, match="negative"):
-        project.ask(above, model="poisson", is_exception=True)
+@pytest.mark.parametrize(
+    ("formula", "settings"), [("ill ~ sex * .site", {}), ("ill ~ age", {"validation": "leaveSiteOut"})]
+)
+def test_an_exception_gives_no_consent_to_estimates_by_site(tmp_path, formula, settings):
+    project = LocalProject(tmp_path, patients(rows=240, sites=4), statistics={"allowSiteEstimates": False})
+    assert "a site's rules" in project.ask(formula, is_exception=True, **settings).refusal

@@ -222,22 +222,18 @@ def test_a_subgroup_of_one_patient_or_none_is_left_out_alike_and_the_plan_goes_o
 @pytest.mark.slow
 def test_refusals_name_the_model_and_a_way_on(tmp_path):
     table = with_women(followed(144), east=1)
-    named = {"limit": "age > 50 + 25 * ill", "huge": "exp(pulse)", "pole": f"1 / (pulse - {table.pulse[0] + 1e-6})"}
+    pole = f"I(1 / (pulse - {table.pulse[0] + 1e-6}))"
     table.loc[1:, "pulse"] += 0.05
-    project = LocalProject(tmp_path, table, statistics={"allowSiteEstimates": False}, derived=named)
-    published = {"coefficients": {"(Intercept)": 0, "age": 0.01}}
+    project = LocalProject(tmp_path, table, statistics={"allowSiteEstimates": False})
     for model, words in [
-        ({"formula": "ill ~ age", "validation": published}, "stated coefficients"),
         ({"formula": "marker ~ ill + I(age > 50 + 25 * ill)", "effect": "ill"}, "write it as an interaction"),
-        ({"by": "guess"}, "use a threshold"),
         ({"propensity": "ward ~ exp(pulse)"}, "huge values"),
-        ({"propensity": "ward ~ I(1 / (pulse - 71.35))"}, "not among the forms"),
-        ({"propensity": f"ward ~ I({named['pole']})"}, "could rest on a single patient"),
+        ({"propensity": f"ward ~ {pole}"}, "could rest on a single patient"),
         ({"subset": ".site != 'east'"}, "needs allowSiteEstimates"),
         ({"formula": WITHIN_SITES, "effect": "ward", "periods": [300, 330]}, "wider periods"),
     ]:
         models = {"first": "marker ~ age", "second": model}
-        refusal = project.ask("marker ~ ward", derived={"guess": "pulse == 71.3"}, models=models).refusal
+        refusal = project.ask("marker ~ ward", models=models).refusal
         assert refusal, model
         assert refusal.startswith("model 'second': ")
         assert words in refusal

@@ -1,4 +1,4 @@
-"""Expressions outside a project's language, with a real hub and agents."""
+"""The derived columns of a project, with a real hub and agents."""
 
 import pytest
 
@@ -9,12 +9,10 @@ pytestmark = pytest.mark.slow
 NAMED = {"cubed": "(age / 50)^3", "load": "cubed + weight / 70"}
 
 
-def test_an_expression_runs_once_the_stewards_have_read_it(tmp_path):
+def test_an_analysis_uses_the_names_that_its_project_defines(tmp_path):
     files = made_up_files(tmp_path)
     with served_project(tmp_path, files) as team:
         project = team.project()
-        with pytest.raises(fedjob.JobFailedError, match=r"load is not among the forms.*project\.yaml"):
-            project.fit("ill ~ load", derived=NAMED, timeout=300)
         team.propose(derived=NAMED | {"unused": "exp(age / 50)"})
         team.approve()
         assert "load = cubed + weight / 70" in str(project.columns())

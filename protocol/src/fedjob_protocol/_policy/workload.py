@@ -9,7 +9,7 @@ A job is *permitted* once it has passed all of the site's rules.
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
@@ -93,10 +93,6 @@ class WorkloadPolicy:
 
     def foreseen_objections(self, job: ClientConfig, terms: SiteTerms) -> Iterable[Objection]:
         """Yield, for the forecast, the refusals that the workload's checks on rows will raise under these terms."""
-        return ()
-
-    def project_objections(self, job: ClientConfig, earlier: Sequence[ClientConfig]) -> Iterable[str]:
-        """Yield why a job may not follow the ``earlier`` ones of its project, each with the ways on."""
         return ()
 
     def site_model(self, job: ClientConfig, terms: SiteTerms) -> ModelConfig:

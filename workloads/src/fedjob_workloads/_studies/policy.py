@@ -8,7 +8,7 @@ A site publishes its terms and consents in its offer, from which the coordinator
 apply to each model of a study's plan.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
@@ -29,7 +29,7 @@ from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._studies.consent import rules, time_grids, wording
+from fedjob_workloads._studies.consent import rules, wording
 from fedjob_workloads._studies.consent.facts import facts_of_models
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
@@ -73,13 +73,6 @@ class StudyPolicy(WorkloadPolicy):
             if model := _model_by_outcome(fit, data):
                 yield from _in_model(name, rules.model_objections(terms.trainers, model))
             yield from _in_model(name, map(Objection, _lacking_consents(fit, terms.consents)))
-
-    @override
-    def project_objections(self, job: ClientConfig, earlier: Sequence[ClientConfig]) -> Iterator[str]:
-        # A project has thousands of analyses, and most have no grid.
-        with_grid = (other for other in earlier if "timeGrid" in str(other.site_algorithm.parameters))
-        earlier_grids = time_grids.grids_of(_models(with_grid))
-        return time_grids.objections(list(_models([job])), earlier_grids, _models(earlier))
 
     @override
     def column_use(self, job: ClientConfig, offered: Iterable[str] = ()) -> ColumnUse | None:
@@ -208,12 +201,6 @@ def _revealed_counts(study: StudyParameters) -> Iterator[str]:
     if study.models:
         yield f"{lead} for each model, and how many rows any of them uses. That can show how the models overlap."
     yield from dict.fromkeys(f"{lead} with {model.subset.text}." for model in study.plan.values() if model.subset)
-
-
-def _models(jobs: Iterable[ClientConfig]) -> Iterator[Selection]:
-    for job in jobs:
-        if job.site_algorithm.name == STUDY and (study := _valid_study(job)):
-            yield from study.selections().values()
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

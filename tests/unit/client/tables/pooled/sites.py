@@ -73,12 +73,6 @@ class Sites:
             )
         self.freeze()
 
-    def name(self, *expressions):
-        """Let the stewards approve some expressions."""
-        derived = {f"named{number}": text for number, text in enumerate([*self.project.derived.values(), *expressions])}
-        self.project = Project.model_validate(self.project.model_dump() | {"derived": derived})
-        return self
-
     def freeze(self):
         wanted = Wanted(dates=frozenset(self.project.columns)).with_roles(self.group)
         self.rows = []

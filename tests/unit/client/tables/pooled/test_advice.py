@@ -46,5 +46,6 @@ def test_no_advice_repeats_the_formula(tmp_path):
         assert "strata(.site)" not in refusal
 
 
-def test_an_unknown_value_is_answered_with_the_declared_ones(sites):
-    assert "'female', 'male'" in sites.refusal("ill ~ age", subset='sex == "Women"')
+@pytest.mark.parametrize("subset", ['sex == "Women"', '"femle" != sex', 'sex %in% c("male", "femle")'])
+def test_an_unknown_value_is_answered_with_the_declared_ones(sites, subset):
+    assert "'female', 'male'" in sites.refusal("ill ~ age", subset=subset)

@@ -67,7 +67,7 @@ def test_the_spread_of_a_described_sum_may_not_have_a_product_of_one_patient(tmp
         table["age"][table["age"] == 60] = 61
     tables[0]["age"][0] = 60
     derived = {"x": "weight * (age > 40 & age <= 60) + 1000 * (age >= 60 & age < 70)"}
-    sites = Sites(tmp_path, tables).name(*derived.values())
+    sites = Sites(tmp_path, tables)
     assert SMALL in sites.refusal("ill ~ sex", derived=derived, describe=["x"])
 
 
@@ -77,8 +77,6 @@ def test_one_of_two_sites_applies_these_rules_alone(tmp_path):
     for formula, settings in ATTEMPTS:
         with pytest.raises(RefusedError, match=SMALL):
             judge_alone(sites.analysis(formula, **settings), sites.rows[0], 5)
-    with pytest.raises(RefusedError, match="not among the forms"):
-        judge_alone(sites.analysis("ill ~ log(weight - 20)"), sites.rows[0], 1)
     sites.tables[0]["weight"][0] = 900
     sites.freeze()
     with pytest.raises(RefusedError, match="could rest on a single patient"):

@@ -21,7 +21,7 @@ from tests.unit.client.tables.pooled.sites import Sites, made_up
     ],
 )
 def test_ordinary_uses_are_accepted(tmp_path, definition, settings):
-    sites = Sites(tmp_path, made_up(rows=300)).name("ifelse(a == 1, 1, 2 * b)")
+    sites = Sites(tmp_path, made_up(rows=300))
     assert not sites.refusal(derived={"x": definition}, **settings)
 
 
@@ -29,7 +29,7 @@ def test_ordinary_uses_are_accepted(tmp_path, definition, settings):
 def test_a_name_adds_nothing_to_the_ledger_and_hides_nothing_from_it(tmp_path):
     tables = made_up(rows=200)
     tables[0]["age"][0] = 50
-    sites = Sites(tmp_path, tables).name("(age >= 50) + weight / 1e4")
+    sites = Sites(tmp_path, tables)
     ledger = sites.ask("ill ~ I(age > 50)").ledger
     assert sites.ask("ill ~ older", derived={"older": "age > 50"}).ledger.columns == ledger.columns
     assert sites.refusal("ill ~ older", derived={"older": "age >= 50"})

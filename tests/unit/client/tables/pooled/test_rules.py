@@ -107,7 +107,7 @@ def test_two_main_effects_may_not_meet_in_one_patient(tmp_path, levels):
     for table in tables:
         table["b"][:40] = 0
     tables[0]["b"][0] = 1
-    sites = Sites(tmp_path, tables, levels).name("b + weight/1e4")
+    sites = Sites(tmp_path, tables, levels)
     assert f"a with b {SMALL}" in sites.refusal("ill ~ a + b + age")
     assert SMALL in sites.refusal("ill ~ I(2 * a) + I(b + weight/1e4) + age")
     assert SMALL in sites.refusal("weight ~ a * age + b")
@@ -137,7 +137,6 @@ def test_three_analyses_may_not_leave_one_patient(tmp_path):
         ("weight ~ I((age > 50) + crp/1e4)", {}),
         ("weight ~ 1", {"subset": "age > 50"}),
         ("weight ~ 1", {"subset": "age > 49 & age < 51"}),
-        ("weight ~ I(abs(age - 50) < 0.5)", {}),
         ("weight ~ cut(age, c(0, 49, 50, Inf))", {}),
         ("weight ~ I(age > 49 & age < 51) + I(crp > 999)", {}),
     ],
@@ -146,7 +145,7 @@ def test_a_guess_gets_the_same_refusal_whether_or_not_the_patient_exists(tmp_pat
     answers = set()
     for name, tables in (("one", with_one_aged_fifty()), ("none", made_up(rows=200))):
         tables[1]["crp"][0] = 1000
-        sites = Sites(tmp_path / name, tables).name("(age > 50) + crp/1e4", "abs(age - 50)")
+        sites = Sites(tmp_path / name, tables)
         assert not sites.refusal("weight ~ pmin(age, 49)")
         answers.add(sites.refusal(formula, **settings))
     (answer,) = answers
@@ -255,21 +254,16 @@ def test_an_exception_serves_one_analysis(tmp_path):
 @pytest.mark.parametrize(
     ("formula", "cause"),
     [
-        ("ill ~ weight + offset(60 * (age - 50))", "an offset can put all weight"),
-        ("I(weight > 80) ~ weight + age", "reads a column of the outcome"),
-        ("ill ~ I(weight == 83.4)", "do not list as a category"),
-        ("ill ~ I(sex == 'femle')", "check its spelling"),
-        ("ill ~ I(age^2) + I(age^3) + log(age) + sqrt(age) + I(1/age)", "4 curved functions of age"),
-        ("ill ~ I(1/(weight - 83.45))", "not among the forms"),
+        ("ill ~ I(weight == 83.4)", SMALL),
+        ("ill ~ I(weight == 83.45)", SMALL),
         ("ill ~ I(1/(weight - 83.400001))", "could rest on a single patient"),
         ("ill ~ I((weight/100)^60)", "could rest on a single patient"),
         ("ill ~ log(sex)", "cannot be computed"),
         ("ill ~ " + ":".join(f"cut({name}, 0:90)" for name in ("age", "crp")), "more than 2000 groups"),
     ],
 )
-def test_a_dangerous_form_is_refused_with_its_cause(tmp_path, formula, cause):
-    named = ["60 * (age - 50)", "age^3", "1/age", "1/(weight - 83.400001)", "(weight/100)^60"]
-    assert cause in Sites(tmp_path, with_one_weighing(83.4)).name(*named).refusal(formula)
+def test_a_dangerous_term_is_refused_with_its_cause(tmp_path, formula, cause):
+    assert cause in Sites(tmp_path, with_one_weighing(83.4)).refusal(formula)
 
 
 def test_only_declared_levels_form_a_factor(tmp_path):
@@ -290,10 +284,38 @@ def test_the_subset_of_a_project_is_a_condition_on_its_columns(tmp_path):
 
 def test_slight_noise_does_not_disguise_a_column_of_one_patient(tmp_path):
     tables = [table | {"reweighed": table["weight"] + table["a"]} for table in with_a([1, 0, 0])]
-    sites = Sites(tmp_path, tables).name("reweighed * age^0.0001")
+    sites = Sites(tmp_path, tables)
     assert not sites.refusal("crp ~ weight")
     assert SMALL in sites.refusal("crp ~ I(reweighed * age^0.0001)")
 
 
 def test_a_site_without_rows_in_the_subset_takes_part(tmp_path):
     assert not Sites(tmp_path, with_a([60, 60, 60, 0])).refusal("ill ~ age + sex + strata(.site)", subset="a == 1")
+
+
+@pytest.mark.costly
+def test_no_expression_is_refused_for_its_form(tmp_path):
+    sites = Sites(tmp_path, made_up(rows=300))
+    for formula, settings in [
+        ("ill ~ I(age^2) + I(age^3) + log(age) + sqrt(age) + I(1/age)", {}),
+        ("ill ~ log(175 * weight^-1.154 * age^-0.203) + log(crp + 0.5) + abs(weight - 80)", {}),
+        ("ill ~ sex + offset(0.03 * age - 2)", {}),
+        ("I(weight > 80) ~ I(crp * (age > 60)) + I(age == 44 | age > 70)", {}),
+        ("weight ~ I(weight > 90 | a == 1)", {}),
+        ("Surv(age - 29, ill) ~ sex + strata(.site)", {}),
+    ]:
+        assert not sites.refusal(formula, **settings), formula
+
+
+@pytest.mark.costly
+def test_two_time_grids_may_not_differ_by_one_death(tmp_path):
+    tables = made_up(rows=200)
+    for table in tables:
+        table["days"] = 5 + np.arange(200) * 7 % 40 * 10
+    tables[0]["days"][np.argmax(tables[0]["ill"])] = 101
+    sites = Sites(tmp_path, tables)
+    curves = "Surv(days, ill) ~ a + strata(.site)"
+    for grid in (100, 200, 50, 130):
+        assert not sites.refusal(curves, timeGrid=grid), grid
+    assert "grid of earlier analyses" in sites.refusal(curves, timeGrid=101)
+    assert not sites.refusal(curves, timeGrid=100)

@@ -87,7 +87,13 @@ def local_strata(frame: Frame) -> Any:
     return first_rows[codes]
 
 
+def steps_of(times: Floats, grid: float) -> Floats:
+    """Return the number of each time's step. A step includes its end."""
+    with np.errstate(over="ignore"):
+        return np.ceil(np.round(times / grid, 8))  # 2.1 / 0.3 is just above 7
+
+
 def _rounded_up(times: Floats, grid: float) -> Floats:
     with np.errstate(over="ignore"):
-        rounded = np.ceil(np.round(times / grid, 8)) * grid  # 2.1 / 0.3 is just above 7
+        rounded = steps_of(times, grid) * grid
     return np.where(np.isfinite(rounded), rounded, times)

@@ -11,7 +11,6 @@ own approval, and a standing approval covers the repetitions of a job.
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from fedjob_client._federation.approval.earlier_jobs import check_against_earlier
 from fedjob_client._federation.approval.protection import protection
 from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope, confinement_of
 from fedjob_client._federation.approval.standing import AWAITS_MODEL, LESS_CONFINED, Coverage, coverage
@@ -168,8 +167,6 @@ def if_approved(
     try:
         analysis = _verified(store, record, policy)
         project = covering_project(ProjectStore(store.folder), notice, analysis, policy, utc_now())
-        if project:
-            check_against_earlier(store, record, analysis.config)
         keys_at_start = start.keys if start and start.subject == subject_of(analysis) else None
         secure_sums = protection(analysis, policy.require, trust, notice.keys, keys_at_start)
     except RefusedError as error:

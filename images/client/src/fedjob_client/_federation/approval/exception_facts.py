@@ -22,11 +22,8 @@ from fedjob_client._tables.workload import cohort_rows, trainer_part_of
 from fedjob_protocol._numerics.patients import count_patients
 
 
-def exception_facts(policy: SitePolicy, mandate: Mandate) -> tuple[list[str], list[str]]:
-    """Return the rules on its form that an analysis breaks, and lines on its groups; raise `ClientError`.
-
-    There are no such lines for an analysis that lists no groups, as boosted trees do.
-    """
+def exception_facts(policy: SitePolicy, mandate: Mandate) -> list[str]:
+    """Return lines on the groups of an analysis; none if it lists no groups, as trees do. Raises `ClientError`."""
     project = mandate.project
     assert project is not None
     document = project.document
@@ -35,11 +32,10 @@ def exception_facts(policy: SitePolicy, mandate: Mandate) -> tuple[list[str], li
     config = permitted(under_mandate(policy, mandate), mandate.config)
     ledger = _ledger(ProjectHistory(project.folder), rows)
     submission = trainer_part_of(config).project_analysis(config, document, rows).submission(ledger)
-    objections = list(dict.fromkeys(fit.objection for fit in submission.fits if fit.objection))
     if not submission.all_required:
-        return objections, []
+        return []
     min_cell = (policy.statistics or Disclosure()).min_cell
-    return objections, list(_group_lines(submission, ledger, rows, min_cell))
+    return list(_group_lines(submission, ledger, rows, min_cell))
 
 
 def _ledger(history: ProjectHistory, rows: CohortRows) -> Ledger:

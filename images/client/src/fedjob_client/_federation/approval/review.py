@@ -27,7 +27,6 @@ from fedjob_client._federation.approval.description import (
     runs_foreign_code,
     summary_of,
 )
-from fedjob_client._federation.approval.earlier_jobs import objections_from_earlier
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading, confinement_of
 from fedjob_client._federation.approval.rosters import other_rosters
 from fedjob_client._federation.approval.standing import PREFIX, StandingApproval, StandingStore
@@ -159,7 +158,7 @@ class Review:
             trial, refusal = findings(policy, prospect.mandate, self._folder.state_dir)
             sections += section("A trial on this site's rows (the trial itself sends nothing)", trial)
         elif prospect.mandate and record.is_open and record.asks_exception:
-            sections = self._with_exception_facts(sections, record, policy, prospect.mandate)
+            sections = self._with_exception_facts(sections, policy, prospect.mandate)
         current = assess(self._store, record, policy, self._folder.trust())
         can_approve = record.is_open and prospect.mandate is not None and current != prospect
         if current.verdict is Verdict.REFUSED:
@@ -466,24 +465,17 @@ class Review:
             sections += section("What it reveals together with earlier jobs", rosters, needs_attention=True)
         return sections
 
-    def _with_exception_facts(
-        self, sections: list[Section], record: JobRecord, policy: SitePolicy, mandate: Mandate
-    ) -> list[Section]:
-        """Put the rules that an exception waives, and the site's own groups, before the list of outputs."""
+    def _with_exception_facts(self, sections: list[Section], policy: SitePolicy, mandate: Mandate) -> list[Section]:
+        """Put the site's own groups before the list of outputs."""
         prepare_environment(os.environ)  # has to come before NumPy is imported
         from fedjob_client._federation.approval.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
 
         title = "What it would show of your patients"
         try:
-            objections, groups = exception_facts(policy, mandate)
+            groups = exception_facts(policy, mandate)
         except ClientError as error:
             return [*sections, Section(title, [f"That cannot be computed: {error}"], needs_attention=True)]
-        objections += objections_from_earlier(self._store, record, mandate.config)
-        rules = [f"- {objection}" for objection in objections]
         facts = section(title, groups, needs_attention=True)
-        facts += section(
-            "Which rules on its form it breaks, in the words for the researcher", rules, needs_attention=True
-        )
         request, *others = sections
         return [request, *facts, *others]
 

@@ -1,7 +1,7 @@
 """Judge an analysis in a project that has too few sites to count together.
 
 Each site then applies its own rules, as to any job. Its researchers still need no approval, so it adds those rules of
-projects that need no other site: the forms of expressions, the groups that a fit counts, and leverage.
+projects that need no other site: the groups that a fit counts, and leverage.
 """
 
 from fedjob_client._tables.pooled import refusals
@@ -17,9 +17,6 @@ def judge_alone(analysis: Analysis, rows: CohortRows, min_cell: int) -> None:
     has_many_values = rows.has_many_values(known=())
     ledger = Ledger(is_two_valued={key: not has_many for key, has_many in has_many_values.items()})
     fits = analysis.submission(ledger).fits
-    for fit in fits:
-        if fit.objection:
-            raise RefusedError(refusals.in_model(fit.name, refusals.objection(fit.objection)))
     for fit in fits if min_cell > 1 else ():
         if refusal := _refusal(fit, rows, min_cell):
             raise RefusedError(refusals.in_model(fit.name, refusal))

@@ -32,7 +32,7 @@ def judge(ledger: Ledger, analysis: Analysis, rows: CohortRows, terms: Terms) ->
     try:
         sample = rows if analysis.earlier_rows is None else analysis.earlier_rows
         current = yield from _up_to_date(ledger.in_epoch(rows.epoch), rows, sample, terms)
-        submission = _submission(current, analysis, terms)
+        submission = _submission(current, analysis)
         if len(submission.required) == 1:  # only the cohort
             current = current.with_fields(has_unlisted_sums=True)
         return (yield from _on_its_route(current, submission, rows, terms))
@@ -58,11 +58,8 @@ def _up_to_date(ledger: Ledger, rows: CohortRows, sample: CohortRows, terms: Ter
     return ledger.with_fields(is_two_valued=ledger.is_two_valued | is_two_valued)
 
 
-def _submission(ledger: Ledger, analysis: Analysis, terms: Terms) -> Submission:
+def _submission(ledger: Ledger, analysis: Analysis) -> Submission:
     submission = analysis.submission(ledger)
-    for fit in submission.fits:
-        if fit.objection and not terms.is_exception:
-            raise RuleError(refusals.in_model(fit.name, refusals.objection(fit.objection)))
     columns = {*ledger.columns, *columns_of([*submission.all_required, *submission.all_optional])}
     fitted = [len(columns_of(fit.fitted)) for fit in submission.fits]
     spreads = sum(len(fit.spreads) for fit in submission.fits)

@@ -18,11 +18,11 @@ MAX_SETTLED: Final = 2000
 class Part(NamedTuple):
     """A number for each row. It is 0 where the expression is missing, except in the role ``missing``."""
 
-    role: Literal["value", "spline", "level", "known", "missing", "until", "after"]
+    role: Literal["value", "spline", "step", "level", "known", "missing", "until", "after"]
     """The last five flag rows by 1 and 0. ``until`` and ``after`` compare a row's epoch with `which`."""
     expression: str = ""
     which: str = ""
-    """The level, the number of the spline's function, or the epoch."""
+    """The level, the number of the spline's function, the width of a grid's steps, or the epoch."""
 
 
 Column: TypeAlias = tuple[Part, ...]

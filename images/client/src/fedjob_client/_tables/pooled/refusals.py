@@ -37,11 +37,6 @@ def in_model(model: str, refusal: str) -> str:
     return f"model {model!r}: {refusal}" if model else refusal
 
 
-def objection(text: str) -> str:
-    """Refuse the form of an analysis."""
-    return f"project: {text}, {_EXCEPTION}"
-
-
 def too_many_columns(limit: int) -> str:
     """Refuse an analysis that is too large to be checked."""
     problem = f"with the earlier analyses, there are more than {limit} groups and terms to check"

@@ -114,8 +114,6 @@ class Submission:
     """True if some totals lack chosen sites. No figure of this fit can then rely on the patients of other sites."""
     by_site_advice: str = "use fewer columns"
     """The way on if a site's own rules fail."""
-    objection: str | None = None
-    """A broken rule on the form of the analysis, with the way on. An exception waives it."""
     analysed: Column = EVERYONE
     """The flag of the analysed rows."""
     parameters: int = 1

@@ -29,7 +29,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
-from fedjob_workloads._studies.site.project import columns, counted_pairs, form, language, lists, padding, parts
+from fedjob_workloads._studies.site.project import columns, counted_pairs, lists, parts, route
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.gaps import Gaps, gaps_of
@@ -75,17 +75,15 @@ class StudyAnalysis(Analysis):
     @override
     def submission(self, ledger: Ledger) -> Submission:
         fits: list[Submission] = []
-        earlier = list(ledger.columns)
         for name, model in self._selections.items():
             for selection in fits_of(model):
                 try:
-                    fit, *counted = self._of_fit(selection, ledger, earlier)
+                    fit, *counted = self._of_fit(selection, ledger)
                 except FormulaError as error:
                     raise RefusedError(in_model(name, f"formula: {error}")) from None
                 optional = tuple(self._named(fit.optional, name)) if selection is model else ()
                 fits.append(replace(fit, name=name, optional=optional))
                 fits += [replace(each, name=name) for each in counted]
-                earlier += columns_of(fit.required)
         main, *further = _on_one_route(fits)
         return replace(main, further=tuple(further))
 
@@ -98,7 +96,9 @@ class StudyAnalysis(Analysis):
             if figure.name in of_survey:
                 yield figure
 
-    def _of_fit(self, selection: Selection, ledger: Ledger, earlier: Sequence[Column]) -> list[Submission]:
+    def _of_fit(self, selection: Selection, ledger: Ledger) -> list[Submission]:
+        if not self._is_exception:
+            self._declared.check_spelling([*selection.required, *selection.variables, selection.parameters.subset])
         outcome = selection.formula.outcome
         model = selection.parameters.model
         family = selection.parameters.family
@@ -112,15 +112,13 @@ class StudyAnalysis(Analysis):
         study = CodedStudy(selection, variables, gaps=gaps, is_linear=is_linear, is_exception=self._is_exception)
         alone = replace(study, gaps=Gaps())  # for the figures that are not compared with other rows
 
-        by_site_advice = form.by_site_advice(selection, may_be_linear=may_be_linear)
+        by_site_advice = route.by_site_advice(selection, may_be_linear=may_be_linear)
         required = _figures(study, lists.REQUIRED)
         measured = Figure("the outcome", study.within([parts.value(outcome)]), 'state model="logistic"')
-        objections = self._objections(study, earlier, required, is_pooled=by_site_advice is None)
         fit = Submission(
             is_pooled=by_site_advice is None,
             omits_sites=omitting_sites(selection.parameters) is not None,
             by_site_advice=by_site_advice or "",
-            objection=next(objections, None),
             analysed=study.analysed,
             parameters=_parameters(study),
             required=required,
@@ -144,18 +142,6 @@ class StudyAnalysis(Analysis):
             return bool(levels)
         return set(levels) == {NO, YES}
 
-    def _objections(
-        self, study: CodedStudy, earlier: Sequence[Column], required: Iterable[Figure], *, is_pooled: bool
-    ) -> Iterator[str]:
-        yield from language.objections(study.selection, self._declared)
-        if is_pooled:  # otherwise each site refuses the values that are rare there
-            yield from form.guesses(study.selection, self._declared)
-        if not study.is_linear:
-            yield from form.steered_weights(study.selection)
-        yield from form.unlisted_groups(study.selection)
-        described = map(parts.value, study.selection.computed_descriptions)
-        yield from form.surplus_curves(earlier, [*columns_of(required), *described])
-
     def _informs_fit(self, study: CodedStudy) -> bool:
         """Return false if this site fits its own intercept to a constant outcome, which can leave it no weight."""
         if not study.formula.has_site_intercepts:
@@ -172,8 +158,7 @@ class StudyAnalysis(Analysis):
 def _counted(fit: Submission, study: CodedStudy) -> Iterator[Submission]:
     """Yield the groups that a fit counts. Those of different rows are judged apart, since no total compares them."""
     in_analysed_rows = _figures(study, [counted_pairs.in_analysed_rows])
-    unpadded = _figures(study, [padding.unpadded_groups])
-    for figures in (in_analysed_rows, unpadded, *counted_pairs.beyond_subset(study)):
+    for figures in (in_analysed_rows, *counted_pairs.beyond_subset(study)):
         if figures:
             yield Submission(
                 is_pooled=fit.is_pooled,

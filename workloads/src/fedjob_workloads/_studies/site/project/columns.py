@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations
 
-from fedjob_client._tables.pooled.ledger import EVERYONE, Column, product, unique
+from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
 from fedjob_client._tables.pooled.submission import Figure, columns_of
 from fedjob_protocol._formula.functions import operands, source_column
 from fedjob_protocol._formula.terms import Formula, Term, distinct, label
@@ -173,6 +173,15 @@ def groups_of_curves(study: CodedStudy) -> Iterator[Figure]:
     """Yield the cells of ``by`` that survival curves and the sites' own estimates count, and the model's sums too."""
     if study.needed_by and (study.formula.time or study.selection.parameters.site_estimates):
         yield from _outcome_and_strata(study, study.needed_by)
+
+
+def steps_of_time(study: CodedStudy) -> Iterator[Figure]:
+    """Yield each row's step of ``timeGrid``, so that the grids 180 and 181 may not differ by a few patients."""
+    grid = study.selection.parameters.time_grid
+    if grid:
+        times = distinct([study.formula.time, study.formula.start])
+        steps = ((Part("step", parts.bare(time).key, repr(float(grid))),) for time in times)
+        yield Figure(f"timeGrid {grid:g}", study.within(steps), "use the grid of earlier analyses or a distant one")
 
 
 def described_groups(study: CodedStudy) -> Iterator[Figure]:

@@ -32,7 +32,7 @@ def chosen_margins(study: CodedStudy) -> Iterator[Figure]:
     """Yield the margins that have a chosen group. In the ledger, they keep two close thresholds from leaving one."""
     for pair in _pairs(study):
         for first, second in _margins(study, pair):
-            if is_chosen(study, [*first, *second]):
+            if _is_chosen(study, [*first, *second]):
                 yield study.figure([*first, *second], _cells(study, [*first, *second]))
 
 
@@ -57,11 +57,11 @@ def beyond_subset(study: CodedStudy) -> Iterator[list[Figure]]:
         of_subset = [part for part in conditions if part in study.eligible]
         others = [part for part in study.analysed if part not in conditions]
         rows = product(others, study.variables.known(column(key)))
-        rest = [node for part in of_subset for node in apart_from(key, _node(part))]
+        rest = [node for part in of_subset for node in _apart_from(key, _node(part))]
         figures = []
         for pair in _pairs(study):
             first, second = (_without(study, key, term) for term in pair)
-            if first and second and (of_subset or is_chosen(study, [*first, *second])):
+            if first and second and (of_subset or _is_chosen(study, [*first, *second])):
                 figure = study.figure([*first, *second], ())
                 cells = _cells(study, [*first, *second, *rest])
                 name = f"{figure.name}, which the choice of rows divides further,"
@@ -101,19 +101,19 @@ def _margins(study: CodedStudy, pair: tuple[Term, Term]) -> Iterator[tuple[Term,
 
 
 def _without(study: CodedStudy, key: str, term: Term) -> Term:
-    return distinct(part for node in term for part in apart_from(key, node) if study.variables.groupings(part))
+    return distinct(part for node in term for part in _apart_from(key, node) if study.variables.groupings(part))
 
 
-def apart_from(key: str, node: Node) -> Iterator[Node]:
+def _apart_from(key: str, node: Node) -> Iterator[Node]:
     """Yield the largest parts of an expression that do not read a column: ``a > 1`` of ``a > 1 & b``, without ``b``."""
     if key not in node.columns:
         yield node
     elif node.kind == "Call":
         for operand in distinct(operands(node)):
-            yield from apart_from(key, operand)
+            yield from _apart_from(key, operand)
 
 
-def is_chosen(study: CodedStudy, nodes: Iterable[Node]) -> bool:
+def _is_chosen(study: CodedStudy, nodes: Iterable[Node]) -> bool:
     """Return whether some variable divides a measurement, or joins columns."""
     for node in nodes:
         has_measurement = any(not _has_listed_values(study, key) for key in node.columns)

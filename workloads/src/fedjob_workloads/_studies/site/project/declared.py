@@ -3,9 +3,14 @@
 Columns and levels go by their keys.
 """
 
+from collections.abc import Iterable
+
+from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula.functions import Levels, unwrapped
-from fedjob_protocol._tables.keys import is_number, name_key, short_answers, value_key
+from fedjob_protocol._formula.functions import Levels, source_column
+from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._formula.tree import FormulaError, Node
+from fedjob_protocol._tables.keys import is_number, key_among, name_key, short_answers, value_key
 from fedjob_protocol._tables.summary import Kind
 
 
@@ -17,8 +22,6 @@ class Declared:
         self.complete = frozenset(map(name_key, project.complete))
         self.kinds = {name_key(column.name): column.kind for column in project.declared}
         self.spellings = {name_key(column.name): column.categories or () for column in project.declared}
-        self.named = frozenset(unwrapped(each).key for each in project.definitions)
-        """The expressions that the stewards have read."""
         self.levels: dict[str, Levels] = {}
         self.with_letters: set[str] = set()
         """The columns that have letters such as Y and N, which are read as 1 and 0."""
@@ -37,3 +40,17 @@ class Declared:
     def is_date(self, key: str) -> bool:
         """Return whether a column has dates."""
         return self.kinds.get(key) is Kind.DATE
+
+    def check_spelling(self, expressions: Iterable[Node | None]) -> None:
+        """Raise `FormulaError` for a test such as ``sex != "femle"``, which would silently hold in all rows."""
+        for test in (node for expression in distinct(expressions) for node in expression.walk()):
+            if not test.is_call("==", "!=", "%in%"):
+                continue
+            stated, tested = sorted(test.arguments, key=lambda argument: bool(argument.columns))
+            key = source_column(tested) or ""
+            levels = self.levels.get(key)
+            words = [value_key(node.name) for node in stated.walk() if node.kind == "Text"]
+            if levels and not stated.columns and any(key_among(word, levels) not in levels for word in words):
+                listed = shortened([repr(value[:40]) for value in self.spellings[key]], 10)
+                problem = f"{test.text[:50]} tests for a value that the sites do not list as a category"
+                raise FormulaError(f"{problem}; check its spelling against {listed}")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
 from fedjob_client._tables.pooled.submission import Figure
-from fedjob_workloads._studies.site.project import columns, counted_pairs, padding, treatment_columns
+from fedjob_workloads._studies.site.project import columns, counted_pairs, treatment_columns
 
 Listing: TypeAlias = Callable[[columns.CodedStudy], Iterable[Figure]]
 
@@ -17,8 +17,8 @@ REQUIRED: Final[tuple[Listing, ...]] = (
     columns.interactions,
     columns.products_with_factors,
     counted_pairs.chosen_margins,
-    padding.unpadded_groups,
     columns.groups_of_curves,
+    columns.steps_of_time,
     treatment_columns.events_by_period,
     treatment_columns.known_weights,
     treatment_columns.balance,

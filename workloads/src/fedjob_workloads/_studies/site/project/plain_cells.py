@@ -10,13 +10,12 @@ from itertools import combinations
 from typing import Final
 
 from fedjob_client._tables.pooled.ledger import Column, Part, product, unique
-from fedjob_protocol._formula.functions import operands, unwrapped
+from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.tree import Node, column
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.parts import parsed
 from fedjob_workloads._studies.site.sample import expressions
-from fedjob_workloads._studies.site.shapes import LOGARITHMS
 
 MAX_CELLS: Final = 1000
 
@@ -79,7 +78,7 @@ def _narrowness(part: Part, declared: Declared) -> int:
         return _LEVEL * len(node.columns)
     if part.role == "level":
         return _of_condition(node, declared)
-    return _THRESHOLD if _is_scale(node) else _GUESS  # where a number is undefined, or is not 0
+    return _THRESHOLD  # where a number is undefined, or is not 0
 
 
 def _of_condition(node: Node, declared: Declared) -> int:
@@ -90,22 +89,4 @@ def _of_condition(node: Node, declared: Declared) -> int:
         return sum(_of_condition(operand, declared) for operand in node.arguments)
     if node.is_call("is.na") and node.arguments[0].kind == "Column":
         return _LEVEL
-    is_threshold = node.is_call("<", "<=", ">", ">=") and all(map(_is_scale, node.arguments))
-    return _THRESHOLD if is_threshold and _reads_columns_once(node) else _GUESS
-
-
-def _is_scale(expression: Node) -> bool:
-    """Return whether an expression, like ``weight / height^2``, has no peak at a value that the formula chooses."""
-    for node in expressions(expression):
-        if node.is_call("abs", "ifelse", "pmin", "pmax", *parts.WITH_LEVELS):
-            return False
-        if node.is_call("^", "/"):
-            bent = operands(node)[:1] if node.is_call("^") else operands(node)[1:]
-            is_shifted = any(inner.is_call("+", "-", *LOGARITHMS) for each in bent for inner in expressions(each))
-            if is_shifted:
-                return False
-    return _reads_columns_once(expression)
-
-
-def _reads_columns_once(expression: Node) -> bool:
-    return sum(node.kind == "Column" for node in expression.walk()) == len(expression.columns)
+    return _THRESHOLD if node.is_call("<", "<=", ">", ">=") else _GUESS

@@ -15,6 +15,7 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project.parts import parsed
+from fedjob_workloads._studies.survival.times import steps_of
 
 _LARGEST: Final = 1e24
 """The square of a product of six such numbers does not overflow."""
@@ -69,6 +70,8 @@ class FormulaRows(ColumnSource):
         numbers = np.where(is_finite, numbers, 0)
         if part.role == "spline":
             numbers = natural_spline(numbers, knots(node))[int(part.which)] * is_finite
+        elif part.role == "step":
+            numbers = steps_of(numbers, float(part.which))
         if not (np.abs(numbers) <= _LARGEST).all():
             raise FormulaError(f"{node.text} is too large")
         return numbers

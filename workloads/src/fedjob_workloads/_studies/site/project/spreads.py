@@ -15,7 +15,6 @@ from fedjob_protocol._formula.terms import Term, distinct
 from fedjob_protocol._formula.tree import Node
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
-from fedjob_workloads._studies.site.project.language import is_square
 from fedjob_workloads._studies.site.project.variables import crossed
 
 
@@ -68,7 +67,7 @@ def _shapes(variable: Node) -> list[tuple[str, ...]]:
         if call.kind != "Call" or call.columns != node.columns:
             continue
         inputs = [parts.bare(operand).key for operand in operands(call) if operand.columns]
-        if is_square(call):
+        if call.is_call("^") and call.arguments[-1].key == "2":
             shapes.append((*inputs, *inputs))
         elif (call.is_call("*") and len(inputs) > 1) or (
             call.is_call("pmin", "pmax") and len(distinct(operands(call))) == 1
