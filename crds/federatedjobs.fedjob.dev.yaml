@@ -1307,14 +1307,12 @@ spec:
                   reason: FieldValueInvalid
                   fieldPath: .path
               privacy:
-                description: 'TLS between pods, secure aggregation and differential privacy. Immutable. Default: none.'
+                description: 'Secure aggregation and differential privacy. Immutable. Default: none.'
                 type: object
                 properties:
                   tls:
-                    description: 'Encrypt the traffic between pods. Default: true with secureAggregation or differential,
-                      otherwise false.'
+                    description: 'Has no effect, since pods always use TLS. Default: unset.'
                     type: boolean
-                    nullable: true
                   secureAggregation:
                     description: 'Secure aggregation of updates, metrics and statistics. Default: the aggregator sees each
                       update.'
@@ -1417,10 +1415,6 @@ spec:
                       - name
                     x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - rule: '!has(self.tls) || self.tls || !(has(self.secureAggregation) || has(self.differential))'
-                  message: cannot be false with secureAggregation or differential; remove it
-                  reason: FieldValueInvalid
-                  fieldPath: .tls
                 - rule: '!has(self.columns) || has(self.secureAggregation) || has(self.differential)'
                   message: are only for secureAggregation or differential
                   reason: FieldValueForbidden

@@ -360,11 +360,6 @@ _LEAST: Final = "2 * self.strategy.parameters.byzantine + 3"
 _HIDES_CLIENTS: Final = "has(self.secureAggregation) || has(self.differential)"
 _PRIVACY: Final = (
     Validation(
-        rule=f"!has(self.tls) || self.tls || !({_HIDES_CLIENTS})",
-        message="cannot be false with secureAggregation or differential; remove it",
-        field=".tls",
-    ),
-    Validation(
         rule=f"!has(self.columns) || {_HIDES_CLIENTS}",
         message="are only for secureAggregation or differential",
         field=".columns",

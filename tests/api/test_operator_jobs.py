@@ -1,9 +1,8 @@
 """The life of a job on a real API server: the operator as a process, its pods as processes."""
 
-import requests
-
 from tests.support.cluster.jobs import a_job, a_steered_job, hold
 from tests.support.cluster.operators import tracebacks
+from tests.support.cluster.scraping import scraped
 from tests.support.waiting import wait_until
 
 
@@ -15,9 +14,7 @@ def test_all_three_programs_export_metrics_without_a_token(cluster, home, folder
     texts = {}
     for role in ("aggregator", "client"):
         (pod,) = cluster.pods(home, "j", role)
-        answer = requests.get(f"http://{pod['status']['podIP']}:9090/metrics", timeout=10)
-        assert answer.status_code == 200
-        texts[role] = answer.text
+        texts[role] = scraped(pod)
 
     assert "fedjob_aggregator" in texts["aggregator"]
     assert "fedjob_client" in texts["client"]

@@ -24,7 +24,7 @@ def until_message(cluster, namespace, text):
 def test_results_reach_a_claim_although_operator_leader_and_writer_are_killed(cluster, namespace, operator):
     volume = create_claim(cluster, namespace)
     results = {"claimName": "out", "path": "runs", "template": {"metadata": {"annotations": {START_DELAY: "2"}}}}
-    cluster.submit(namespace, a_job("j", clients=1, results=results, privacy={"tls": True}, aggregator={"replicas": 3}))
+    cluster.submit(namespace, a_job("j", clients=1, results=results, aggregator={"replicas": 3}))
     writer = namespace, "j-results-0-1"
     wait_until(lambda: writer[1] in cluster.pod_names(namespace, "j"), "the writer's pod")
     operator.kill()

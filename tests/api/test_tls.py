@@ -9,10 +9,10 @@ import requests
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_operator_warm_start import begun_with
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
+from tests.support.cluster.scraping import scraped
 from tests.support.outside import hand_started
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
-TLS = {"tls": True}
 OUTSIDE = [{"name": "outside", "external": {"minClients": 1}}]
 
 
@@ -33,12 +33,12 @@ def join(cluster, home, name, pod, folder):
     return hand_started(folder, url, 1, "--server-ca", str(folder / "ca.crt"), FEDJOB_REGISTRATION_TOKEN=token)
 
 
-def test_a_job_that_loses_its_leader_ends_with_the_plain_digest_and_no_pod_answers_plain(
+def test_a_job_that_loses_its_leader_ends_with_the_same_digest_and_no_pod_answers_plain(
     cluster, home, folder, tmp_path
 ):
     hold(folder, 2)
-    cluster.submit(home, a_steered_job("plain", tmp_path / "plain", evaluated=True))
-    cluster.submit(home, a_steered_job("j", folder, evaluated=True, privacy=TLS, aggregator={"replicas": 3}))
+    cluster.submit(home, a_steered_job("calm", tmp_path / "calm", evaluated=True))
+    cluster.submit(home, a_steered_job("j", folder, evaluated=True, aggregator={"replicas": 3}))
     cluster.until_committed(home, "j", 1)
     pods = wait_until(
         lambda: (found := cluster.pods(home, "j")) and all(map(is_ready, found)) and found, "all pods to be ready"
@@ -46,13 +46,14 @@ def test_a_job_that_loses_its_leader_ends_with_the_plain_digest_and_no_pod_answe
     assert len(pods) == 6
     for pod in pods:
         address, (http, metrics) = pod["status"]["podIP"], pod["spec"]["containers"][0]["ports"]
-        with pytest.raises(requests.ConnectionError, match="Connection aborted"):
-            requests.get(f"http://{address}:{http['containerPort']}/health", timeout=WAIT_SECONDS)
-        assert requests.get(f"http://{address}:{metrics['containerPort']}/metrics", timeout=WAIT_SECONDS).ok
+        for port in (http["containerPort"], metrics["containerPort"]):
+            with pytest.raises(requests.ConnectionError, match="Connection aborted"):
+                requests.get(f"http://{address}:{port}/health", timeout=WAIT_SECONDS)
+        assert "build_info" in scraped(pod)
 
     cluster.api.delete("pods", home, cluster.status(home, "j")["aggregator"]["leader"], gracePeriodSeconds=0)
     release(folder, 2)
-    assert digest(cluster, home, "j") == digest(cluster, home, "plain")
+    assert digest(cluster, home, "j") == digest(cluster, home, "calm")
 
 
 def is_ready(pod):
@@ -61,7 +62,7 @@ def is_ready(pod):
 
 def test_the_model_of_hosts_is_served_and_pulled_also_from_the_kept_volume(cluster, home, call, tmp_path):
     spec = {"clients": 4, "group": {"clientsPerPod": 2}, "serve": {"replicas": 1}}
-    cluster.submit(home, a_job("j", privacy=TLS, **spec))
+    cluster.submit(home, a_job("j", **spec))
     final, claim = digest(cluster, home, "j"), f"pvc/j-{cluster.job(home, 'j')['metadata']['uid'][:8]}-aggregator-0"
     (tmp_path / "rows.csv").write_text("1,0,0\n")
     wait_until(lambda: any(map(is_ready, cluster.pods(home, "j", "server"))), "a model server")
@@ -76,20 +77,8 @@ def test_the_model_of_hosts_is_served_and_pulled_also_from_the_kept_volume(clust
             wait_until(lambda: not cluster.pods(home, "j"), "the end of the pods")
 
 
-def test_jobs_with_and_without_tls_begin_with_each_others_models(cluster, home):
-    kinds = {"plain": {}, "tls": {"privacy": TLS}}
-    for name, spec in kinds.items():
-        cluster.submit(home, a_job(name, clients=1, rounds=1, **spec))
-    found = set()
-    for source in kinds:
-        for name, spec in kinds.items():
-            cluster.submit(home, a_job(f"{name}-from-{source}", clients=1, rounds=1, model=begun_with(source), **spec))
-        found |= {digest(cluster, home, f"{name}-from-{source}") for name in kinds}
-    assert len(found) == 1
-
-
 def test_a_member_verifies_a_standby_which_forwards_to_the_leader(cluster, home, tmp_path):
-    cluster.submit(home, a_job("j", clientGroups=OUTSIDE, privacy=TLS, aggregator={"replicas": 3}))
+    cluster.submit(home, a_job("j", clientGroups=OUTSIDE, aggregator={"replicas": 3}))
     leader = cluster.until(home, "j", lambda status: status.get("aggregator", {}).get("leader"), "a leader")
 
     def standby():
@@ -101,9 +90,9 @@ def test_a_member_verifies_a_standby_which_forwards_to_the_leader(cluster, home,
         assert digest(cluster, home, "j")
 
 
-def test_a_member_begins_with_the_model_of_a_job_with_tls(cluster, home, tmp_path):
-    cluster.submit(home, a_job("first", clients=1, rounds=1, privacy=TLS))
-    cluster.submit(home, a_job("j", clientGroups=OUTSIDE, privacy=TLS, model=begun_with("first")))
+def test_a_member_begins_with_the_model_of_another_job(cluster, home, tmp_path):
+    cluster.submit(home, a_job("first", clients=1, rounds=1))
+    cluster.submit(home, a_job("j", clientGroups=OUTSIDE, model=begun_with("first")))
     cluster.until_reason(home, "j", "AggregatorReady")
     with join(cluster, home, "j", cluster.pods(home, "j")[0], tmp_path):
         assert digest(cluster, home, "j")

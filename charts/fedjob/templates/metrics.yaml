@@ -59,6 +59,9 @@ spec:
     matchLabels: {app.kubernetes.io/managed-by: fedjob-operator}
   podMetricsEndpoints:
   - port: metrics
+    scheme: https
+    # Each job has its own authority. A scrape sends no credential.
+    tlsConfig: {insecureSkipVerify: true}
     interval: {{ .interval }}
     relabelings:
     - {sourceLabels: [__meta_kubernetes_pod_label_fedjob_dev_job], targetLabel: job_name}

@@ -24,9 +24,9 @@ from fedjob_operator._api.status import FederatedJobStatus, has_ended
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._build.job_scope import analysis_of, pins_of
-from fedjob_operator._build.key_ids import job_key_id
 from fedjob_operator._core.decide import decide
 from fedjob_operator._core.lifecycle.acceptance import as_accepted
+from fedjob_operator._core.lifecycle.upgrade import needs_move
 from fedjob_operator._core.scheduling.startup import claimed
 from fedjob_operator._core.state import actions
 from fedjob_operator._core.state.actions import Action
@@ -210,7 +210,7 @@ class Reconciler:
             started = loop.time()
             now = self.clock()
             seen = self._observe(job)
-            decision = decide(job, seen, now, platform=self._platform_for(job))
+            decision = decide(job, seen, now, platform=self.platform)
             self._performer.start(job, decision.actions)
 
             # Most passes return the same object, which saves comparing a large status.
@@ -244,13 +244,6 @@ class Reconciler:
         if job.status.federation:
             seen = replace(seen, analysis=self._job_scope(job))
         return seen
-
-    def _platform_for(self, job: FederatedJob) -> Platform:
-        """Return the operator's settings, with the fingerprint of the key that this job's pods need."""
-        key_id = job_key_id(job, self.platform.key_id)
-        if key_id == self.platform.key_id:
-            return self.platform
-        return replace(self.platform, key_id=key_id)
 
     def _pods(self) -> tuple[PodView, ...]:
         pods = self.pods.pods()
@@ -370,7 +363,8 @@ class Reconciler:
 
     async def _claim(self, job: FederatedJob) -> FederatedJob:
         """Write a new term into the job's status. A finished job needs one only if the operator's key has changed."""
-        key_id = job_key_id(job, self.platform.key_id)
+        # A job of another release may be held. Its own operator can take its pods back only under their key.
+        key_id = job.status.key_id if needs_move(job) else self.platform.key_id
         if is_finished(job.status) and job.status.key_id == key_id:
             return job
         return await self._write(job, claimed(job.status, self.clock(), key_id))

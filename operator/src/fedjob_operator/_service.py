@@ -15,6 +15,7 @@ import os
 import secrets
 import socket
 import time
+from asyncio.sslproto import SSLProtocol
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -66,6 +67,8 @@ KEY_RETRY_SECONDS: Final = 2.0
 FLUSH_SECONDS: Final = 0.5
 """Time for the last Events to be written when the operator stops."""
 OPEN_FILES: Final = 1 << 20
+TLS_BUFFER_BYTES: Final = 16 << 10
+"""asyncio's buffer for each connection. With its own 256 KiB, those to 2000 pods would exceed the operator's memory."""
 
 
 def job_settings(_type: type, tokens: Sequence[Token]) -> JobSettings:
@@ -192,8 +195,9 @@ async def serve(settings: OperatorSettings) -> None:
             programs=partial(_programs, session, connections, proxy),
             hub=hubs.of_job,
             job_key=partial(job_key, key),
+            # The id is in the names of Secrets, which are immutable. Those with the bare id may lack certificates.
             platform=Platform(
-                jobs=settings.jobs, images=images, looks_after_finished=True, kept_pods=3, key_id=key_id(key)
+                jobs=settings.jobs, images=images, looks_after_finished=True, kept_pods=3, key_id=f"{key_id(key)}-tls"
             ),
             clock=utc_now,
             on_change=events.report,
@@ -256,6 +260,7 @@ def _pod_session(settings: OperatorSettings, login: Login, connections: Connecti
     """Open the session for calls to pods. It has no limit of its own, at which one job would hold up the others."""
     if settings.reach != "direct":
         return login.open_session()
+    SSLProtocol.max_size = TLS_BUFFER_BYTES
     if connections.keeps_idle:
         return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=60))
     return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, force_close=True))

@@ -256,7 +256,7 @@ class InitialModel(Message):
     token: Annotated[str, Field(max_length=253)] | None = Field(default=None, repr=False)
     """Credential for the URL."""
     authority: Annotated[str, Field(min_length=1, max_length=2048)] | None = Field(default=None, exclude_if=is_absent)
-    """Certificate of the other job's authority, if that job has TLS."""
+    """Certificate of the other job's authority, on a cluster."""
 
 
 class RoundSpec(Message):

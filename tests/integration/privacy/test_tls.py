@@ -1,4 +1,4 @@
-"""Real programs with the credentials of a job with TLS: who may answer whom."""
+"""Real programs with the credentials of a job's pods: who may answer whom."""
 
 import json
 import os
@@ -46,6 +46,7 @@ KEY = "the job's key"
 OURS, THEIRS = Authority(KEY).certificate(), Authority("another job's key").certificate()
 OPERATOR = {"Fedjob-Token": credential(KEY, "aggregator/1")}
 CLIENT = credential(aggregator_key(KEY), "client/0")
+MASKED = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
 WRONG = pytest.mark.parametrize(
     ("name", "authority", "problem"),
     [
@@ -73,12 +74,12 @@ def plain(url):
 
 
 def command(program):
-    return [sys.executable, "-P", "-m", f"fedjob_{program}", "--port", "0", "--require-tls"]
+    return [sys.executable, "-P", "-m", f"fedjob_{program}", "--port", "0"]
 
 
 @contextmanager
 def second_aggregator(folder, *arguments):
-    with aggregator(folder, "--require-tls", "--job-uid", JOB, *arguments, **credentials("aggregator", 1)) as program:
+    with aggregator(folder, "--job-uid", JOB, *arguments, **credentials("aggregator", 1)) as program:
         yield program
 
 
@@ -139,13 +140,6 @@ def test_boringssl_verifies_a_pod_with_its_default_algorithms(url, tmp_path, ver
         )
 
 
-async def test_the_operator_reaches_a_pod_with_an_ed25519_certificate(tmp_path):
-    old = Authority(KEY, is_ed25519=True)
-    given = {TLS_AUTHORITY_VARIABLE: old.certificate(), TLS_POD_VARIABLE: old.issue("aggregator", 1)}
-    with aggregator(tmp_path, "--require-tls", "--job-uid", JOB, **credentials("aggregator", 1) | given) as program:
-        assert (await read_state(named(program.url, "aggregator-1"))).committed is None
-
-
 @pytest.mark.parametrize("name", ["aggregator-1", "aggregator"])
 async def test_each_caller_reaches_the_pod_that_it_names(url, name):
     assert (await read_state(named(url, name))).committed is None
@@ -185,7 +179,7 @@ async def test_a_pod_does_not_answer_without_tls(url):
         await read_state(plain(url))
 
 
-async def test_pods_send_nothing_to_a_plain_server_but_fetch_the_model_of_a_plain_job(tmp_path):
+async def test_pods_send_nothing_to_a_plain_server(tmp_path):
     with aggregator(tmp_path) as other:
         digest = other.initialise(model())["digest"]
         with pytest.raises(TransferError, match="is not encrypted") as refused:
@@ -199,8 +193,7 @@ async def test_pods_send_nothing_to_a_plain_server_but_fetch_the_model_of_a_plai
         origin = ModelOrigin(model_url=f"{other.url}/v1/models/0", digest=digest, token="model/0:of-the-other-job")
         async with open_session(CLIENT, tls=PodTls(OURS)) as session:
             transfer = Transfer(session, job_uid=JOB)
-            assert (await transfer.fetch(origin, seconds=WAIT_SECONDS))[1] == digest
-            for unsafe in ({"token": None}, {"digest": None}, {"authority": THEIRS}):
+            for unsafe in ({}, {"authority": THEIRS}):
                 with pytest.raises(TransferError, match="is not encrypted"):
                     await transfer.fetch(origin.model_copy(update=unsafe), seconds=WAIT_SECONDS)
 
@@ -258,7 +251,6 @@ async def test_large_uploads_arrive_whole_also_after_a_refused_one(tmp_path, sta
 @pytest.mark.parametrize(
     ("program", "changes", "message"),
     [
-        ("aggregator", {TLS_AUTHORITY_VARIABLE: "", TLS_POD_VARIABLE: ""}, "spec.privacy demands TLS"),
         ("aggregator", {TLS_POD_VARIABLE: "not valid"}, "FEDJOB_TLS_POD: not a key with its certificate"),
         ("aggregator", {"FEDJOB_TLS_CERT": __file__}, "--tls-cert cannot be used in a pod"),
         ("client", {TLS_AUTHORITY_VARIABLE: "é"}, "FEDJOB_TLS_AUTHORITY: expected the certificate"),
@@ -275,7 +267,7 @@ def test_a_program_does_not_start_without_valid_credentials(tmp_path, program, c
 
 @pytest.mark.slow
 def test_a_local_run_needs_a_certificate_only_beyond_loopback(tmp_path):
-    file = write_manifest(tmp_path, a_job("j", rounds=1, privacy={"tls": True}))
+    file = write_manifest(tmp_path, a_job("j", rounds=1, clients=3, **MASKED))
     done = fedjob("run", file, "--listen", "127.0.0.1:0", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
     with live_run(file, tmp_path / "open", "--listen", "0.0.0.0:0", "--insecure") as run:

@@ -58,7 +58,7 @@ class Network:
 
     def program_at(self, url: str) -> Any:
         """Return the program that has the address of a URL, if any."""
-        return self._hosts.get(url.removeprefix("http://").partition("/")[0])
+        return self._hosts.get(url.partition("://")[2].partition("/")[0].rpartition("@")[2])
 
     def call(
         self,

@@ -316,22 +316,13 @@ async def test_competing_operators_settle_to_few_takeovers(stage):
     assert takeovers[1] <= HOUR_SECONDS / MAX_STAND_DOWN_SECONDS + 1
 
 
-@pytest.mark.parametrize(
-    ("has_tls", "before", "after"),
-    [
-        (True, None, "ours-p256"),
-        (True, "ours", "ours"),
-        (True, "lost", "ours"),
-        (True, "lost-p256", "ours-p256"),
-        (False, None, "ours"),
-    ],
-)
+@pytest.mark.parametrize("before", [None, "ours", "lost"])
 @in_virtual_time
-async def test_only_a_new_job_with_tls_gets_the_key_id_of_p256(has_tls, before, after):
-    job = a_job().having(privacy={"tls": has_tls}).with_status(key_id=before).build()
+async def test_a_job_gets_the_id_of_the_operators_key(before):
+    job = a_job().with_status(key_id=before).build()
     async with playing(job=job, platform=replace(CLUSTER, key_id="ours")) as stage:
         await settle()
-        assert {status.key_id for status in stage.store.written} == {after}
+        assert {status.key_id for status in stage.store.written} == {"ours"}
 
 
 @pytest.mark.costly

@@ -30,7 +30,6 @@ from fedjob_operator._api.v1alpha1 import (
     JOB_UID_LABEL,
     READER_SECRET_ANNOTATION,
     ROLE_LABEL,
-    TLS_LABEL,
     FederatedJob,
 )
 from fedjob_operator._core.lifecycle.finished import SERVE_UNTIL
@@ -108,12 +107,12 @@ class ClusterJob:
         self.cluster = cluster
         self.name = name
         self._starts_aggregator = starts_aggregator
-        self._headers: dict[str, dict[str, str]] = {}  # by the uid of the aggregator's pod
+        self._tokens: dict[str, str] = {}  # by the name of their Secret
         self._requested_at = utc_now()
 
     @override
     def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_headers": {}}  # they hold a credential
+        return {**vars(self), "_tokens": {}}
 
     def load(self) -> FederatedJob:
         """Return the job."""
@@ -295,19 +294,24 @@ class ClusterJob:
             raise ClusterError(f"no aggregator is ready; the job is {job.status.phase}")
         if pod is None:
             raise ClusterError(f"the aggregator has stopped; to start it again, use: fedjob model pull {self.target}")
-        uid = pod["metadata"]["uid"]
-        if uid not in self._headers:
-            secret = pod["metadata"]["annotations"][READER_SECRET_ANNOTATION]
-            token = b64decode(self.cluster.request("GET", self.cluster.path(SECRETS, secret))["data"]["token"]).decode()
-            self._headers = {uid: {routes.TOKEN_HEADER: token, **routes.VERSIONS}}
+        headers = {**self.credential(pod), **routes.VERSIONS}
         with observer().waiting(f"reading {path} of job {self.name}") as show:
 
             def on_bytes(received: int, expected: int | None) -> None:
                 show(received, expected)
                 self._keep_aggregator()
 
-            headers = self._headers[uid]
             return self.call(pod, routes.AGGREGATOR_PORT, path, headers=headers, on_bytes=on_bytes, write=write)
+
+    def credential(self, pod: Document) -> dict[str, str]:
+        """Return the header with which users call an aggregator or a model server."""
+        secret = pod["metadata"].get("annotations", {}).get(READER_SECRET_ANNOTATION)
+        if secret is None:
+            raise ClusterError(f"pod {pod['metadata']['name']} is of an earlier fedjob; upgrade the operator")
+        if secret not in self._tokens:
+            encoded = self.cluster.request("GET", self.cluster.path(SECRETS, secret))["data"]["token"]
+            self._tokens[secret] = b64decode(encoded).decode()
+        return {routes.TOKEN_HEADER: self._tokens[secret]}
 
     def _aggregator(self, job: FederatedJob) -> Document | None:
         """Return the leader among the ready aggregators, or any if the leader is not known."""
@@ -341,8 +345,7 @@ class ClusterJob:
 
         If there is a ``write``, it gets the blocks of the answer, which is then not returned.
         """
-        scheme = "https:" if pod["metadata"].get("labels", {}).get(TLS_LABEL) == "true" else ""
-        url = self.cluster.path(PODS, f"{scheme}{pod['metadata']['name']}:{port}") + f"/proxy{path}"
+        url = self.cluster.path(PODS, f"https:{pod['metadata']['name']}:{port}") + f"/proxy{path}"
         all_headers = {"Accept-Encoding": "identity", **(headers or {})}
         data = None
         if files:

@@ -27,7 +27,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._observer import option, warn
 from fedjob_operator._adapters.hub import CallError, HttpHub
 from fedjob_operator._adapters.local import LocalSettings
-from fedjob_operator._api.resolve import federation_of, has_tls
+from fedjob_operator._api.resolve import client_privacy, federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import HubAccess
@@ -123,7 +123,7 @@ def new_link(
     """Compare a job with the sites' offers, and pack its code; raise `FedjobError` if the sites could not run it."""
     hub = running_hub(federation_of(job.spec) or "", near=home)
     url = urlsplit(hub.view().url)
-    if has_tls(job.spec) and url.scheme != "https":
+    if client_privacy(job.spec) and url.scheme != "https":
         try:
             check_reach(url.hostname or "", problem="", is_insecure=False)  # passes only for loopback
         except CannotListenError:

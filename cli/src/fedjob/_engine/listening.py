@@ -20,7 +20,6 @@ from fedjob_operator._api.resolve import (
     built_in_model,
     client_privacy,
     federation_of,
-    has_tls,
     scripts_of,
     strategy_settings,
     traits,
@@ -193,7 +192,7 @@ def open_listening(
 
 def check_certificate(job: FederatedJob, host: str, environment: Mapping[str, str]) -> None:
     """Raise `UsageError` if a job demands TLS, and other machines could reach it without."""
-    if has_tls(job.spec) and not environment.get(TLS_CERT_VARIABLE):
+    if client_privacy(job.spec) and not environment.get(TLS_CERT_VARIABLE):
         try:
             check_reach(host, problem="", is_insecure=False)  # passes only for loopback
         except CannotListenError as error:

@@ -163,7 +163,8 @@ def _model_file(source: Source, job: FederatedJob, model: int | Path | Block, sc
 def _predict_on_server(source: ClusterJob, job: FederatedJob, inputs: Inputs) -> Predicted:
     server = source.model_server(job)
     ask = _prepared_requests(job, inputs)
-    reply = ask(lambda part: source.call(server, CLIENT_PORT, inputs.path, **part))
+    headers = source.credential(server)
+    reply = ask(lambda part: source.call(server, CLIENT_PORT, inputs.path, headers=headers, **part))
     records: list[RoundRecord] = []
     if job.status.survey is not None:
         with suppress(FedjobError):  # the aggregator of a finished job may be gone; then classes lack their spelling

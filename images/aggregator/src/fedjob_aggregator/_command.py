@@ -78,7 +78,7 @@ def run(*, options: Settings = Settings()) -> None:
         slots = sum(group.external.count for group in groups)
         settings = replace(settings, max_clients=max(slots, DEFAULT_MAX_CLIENTS))
     metrics = MetricsRecorder()
-    listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings))
+    listening = open_ports(PROGRAM, settings, metrics.registry, _open_to_all(settings), tls)
     serve(settings, listening, metrics, tls)
 
 
@@ -114,19 +114,16 @@ def _give_up(reason: Reason, problem: str, code: int) -> NoReturn:
 
 
 def _pod_tls(settings: Settings) -> tuple[str | None, ssl.SSLContext | None]:
-    """In a pod with TLS, return the job's CA certificate and the context to serve with; exit if they are invalid."""
+    """In a pod, return the job's CA certificate and the context to serve with; exit if they are invalid."""
     try:
         pod_tls = PodTls.read(os.environ)
         context = None if pod_tls is None else pod_tls.serving()
     except TlsError as error:
         _refuse(str(error))
     if pod_tls is None:
-        if settings.require_tls and settings.tls_cert is None:
-            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {settings.host} with"
-            _refuse(f"{problem}; give one with --tls-cert, or listen on 127.0.0.1 behind a proxy that adds TLS")
         return None, None
     if settings.tls_cert is not None:
-        _refuse("--tls-cert cannot be used in a pod with privacy.tls, which has its own certificate; remove it")
+        _refuse("--tls-cert cannot be used in a pod, which has its own certificate; remove it")
     return pod_tls.authority, context
 
 

@@ -319,7 +319,7 @@ def _run(settings: Settings) -> NoReturn:
     risk = f"anyone may use it without {REGISTRATION_TOKEN_VARIABLE}" if is_open else None
     listening = None
     if not mandate_of(settings.site):  # a member that an agent has started opens no port
-        listening = open_ports("fedjob-client", settings, recorder.registry, risk)
+        listening = open_ports("fedjob-client", settings, recorder.registry, risk, settings.serving_context())
     # Imported here, because they import NumPy, which then reads its number of threads.
     with collector_paused():
         from fedjob_client._checks.proposals import refuse_unread_draft  # noqa: PLC0415

@@ -8,7 +8,7 @@ in memory.
 import asyncio
 import logging
 import socket
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
@@ -37,7 +37,7 @@ from fedjob_protocol._http.server import (
     check_same_origin,
     server_config,
 )
-from fedjob_protocol._privacy.credentials import TOKEN_VARIABLE
+from fedjob_protocol._privacy.credentials import PREDICT, TOKEN_VARIABLE, holder_of
 from fedjob_protocol._runtime.concurrency import background
 from fedjob_protocol._runtime.process import EXIT_FATAL, announce, base_url, exit_now
 from fedjob_protocol.config import Role
@@ -80,10 +80,7 @@ def create_app(
     basic_router = probe_router if isinstance(loaded, LoadedHost) else simple_router
     routers = [basic_router] if is_member else [job_router, basic_router]
     is_model_server = loaded is not None and loaded.config.role is Role.SERVER
-    public = {routes.HEALTH_PATH, routes.READY_PATH}
-    if is_model_server:
-        public.add(routes.PREDICT_PATH)
-    check = partial(_check_access, settings, public)
+    check = partial(_check_server_access if is_model_server else _check_access, settings)
     app = Application(PROGRAM, routers, check, is_documented=True, lifespan=lifespan)
     api = app
     if is_member:  # its job API is called in memory only, so requests need no check
@@ -105,17 +102,26 @@ def _exit_if_failed(member: asyncio.Task[None]) -> None:
         exit_now(EXIT_FATAL)
 
 
-def _check_access(settings: Settings, public: Collection[str], method: str, path: str, headers: Headers) -> None:
-    """Check the token of a request, except for public paths; if the client needs none, refuse foreign web pages."""
+def _check_access(settings: Settings, method: str, path: str, headers: Headers) -> None:
+    """Check the token of a request, except for probes; if the client needs none, refuse foreign web pages."""
     if settings.is_open:
         check_host(headers.get("Host", ""), settings.client_url)
         if path.startswith("/v1") and method != "GET":
             check_same_origin(headers)
-    elif path not in public and not settings.accepts(headers.get(routes.TOKEN_HEADER)):
+    elif path not in (routes.HEALTH_PATH, routes.READY_PATH) and not settings.accepts(headers.get(routes.TOKEN_HEADER)):
         problem = f"this client requires its token in the header {routes.TOKEN_HEADER}"
         if settings.token is None:
             problem += f", since other machines can reach it; start it with {TOKEN_VARIABLE}, or with --host 127.0.0.1"
         raise Refusal(ErrorCode.BAD_TOKEN, problem)
+
+
+def _check_server_access(settings: Settings, method: str, path: str, headers: Headers) -> None:
+    """Check a request to a model server, whose users have a token that opens only the predictions."""
+    shown = headers.get(routes.TOKEN_HEADER)
+    if settings.token is None or path != routes.PREDICT_PATH:
+        _check_access(settings, method, path, headers)
+    elif not settings.accepts(shown) and holder_of(settings.token, shown or "") != PREDICT:
+        raise Refusal(ErrorCode.BAD_TOKEN, f"this model server requires its token in the header {routes.TOKEN_HEADER}")
 
 
 def serve(

@@ -38,7 +38,7 @@ from fedjob_protocol._runtime.options import NO_OPTION, CommaSeparated, ServerSe
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE, NUMBA_CACHE_VARIABLE
 from fedjob_protocol._runtime.user import compiled_code_folder
 from fedjob_protocol._user_code.settings import ConfigWithCode, has_code
-from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device, Role
+from fedjob_protocol.config import CONFIG_VARIABLE, ONE_THREAD, ClientConfig, Device
 
 INDEX_VARIABLE: Final = "FEDJOB_CLIENT_INDEX"
 MAX_THREADS: Final = 256
@@ -100,8 +100,8 @@ class Settings(ServerSettings):
 
     @property
     def tls(self) -> PodTls | None:
-        """Credentials of a pod in a job with TLS, which only the environment has."""
-        return PodTls.read(os.environ, is_required=self.require_tls)
+        """Credentials of a pod, which only the environment has."""
+        return PodTls.read(os.environ)
 
     def threads_for(self, config: ClientConfig) -> int:
         """Return the threads of a job: by default, all cores for a model whose bits do not depend on that."""
@@ -112,10 +112,9 @@ class Settings(ServerSettings):
         return int(self.threads)
 
     def serving_context(self) -> ssl.SSLContext | None:
-        """Return the context to serve with; ``None`` without TLS, and for a model server, which anyone may call."""
+        """Return the context to serve with; ``None`` outside a pod."""
         tls = self.tls
-        is_model_server = self.config is not None and self.config.role is Role.SERVER
-        return None if tls is None or is_model_server else tls.serving()
+        return None if tls is None else tls.serving()
 
     def check(self) -> None:
         """Raise `SettingsError` if the settings cannot be used together."""

@@ -133,13 +133,10 @@ class HttpPrograms:
 
     @cached_property
     def _authority(self) -> str:
-        """The job's certificate authority, for both types of key.
-
-        The job uses only one. Trusting the other is safe, since it too can only be derived from the job's key.
-        """
+        """The job's certificate authority."""
         from fedjob_protocol._privacy.certificates import Authority  # noqa: PLC0415 - slow, and only for TLS
 
-        return Authority(self.job_key).certificate() + Authority(self.job_key, is_ed25519=True).certificate()
+        return Authority(self.job_key).certificate()
 
 
 def _request(action: AnyCall) -> _HttpCall:  # noqa: C901, PLR0912 - one case per action

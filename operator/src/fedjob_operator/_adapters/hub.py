@@ -22,7 +22,6 @@ from pydantic import ValidationError
 from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, check_answer, send_request, status_error
 from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.key_ids import has_ed25519
 from fedjob_operator._core.federation.announcements import deletion_path
 from fedjob_operator._core.federation.projects import failure_for_researcher, request_of
 from fedjob_operator._core.state.actions import Announce, HubCall, ListSites, ShareCode, ShareReport
@@ -122,14 +121,14 @@ class HttpHub:
         upstream = model = None
         if url and action.state is JobState.ACTIVE:
             tokens = {site: site_token(key, site) for site in action.analysis.sites}
-            upstream = Upstream(url=url, authority=self._authority(job, url), tokens=tokens)
+            upstream = Upstream(url=url, authority=self._authority(url), tokens=tokens)
         if url and last and action.state is JobState.COMPLETE:
             model = ModelOrigin(
                 round=last.round,
                 digest=last.digest,
                 model_url=url + routes.model_path(last.round),
                 token=credential(key, model_holder(last.round)),
-                authority=self._authority(job, url),
+                authority=self._authority(url),
                 max_model_bytes=job.spec.model.max_bytes,
             )
         failure = None
@@ -146,14 +145,14 @@ class HttpHub:
             failure=failure,
         )
 
-    def _authority(self, job: FederatedJob, url: str) -> str | None:
-        return Authority(self.job_key, is_ed25519=has_ed25519(job)).certificate() if url.startswith("https") else None
+    def _authority(self, url: str) -> str | None:
+        return Authority(self.job_key).certificate() if url.startswith("https") else None
 
     async def _share_report(self, job: FederatedJob, action: ShareReport) -> SharedReport:
         url = action.aggregator.url or ""
         files = None
         token = credential(aggregator_key(self.job_key), READER)
-        aggregator = HubAccess(url=url, token=token, authority=self._authority(job, url))
+        aggregator = HubAccess(url=url, token=token, authority=self._authority(url))
         try:
             files = await result_files(job, partial(self._send, aggregator, "GET", most=MAX_READ_BYTES))
             for name, content in files.items():

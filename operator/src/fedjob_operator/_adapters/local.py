@@ -7,7 +7,6 @@ lifeline: when this process ends, however it ends, the pipe closes and the child
 """
 
 import asyncio
-import ipaddress
 import json
 import logging
 import os
@@ -26,7 +25,7 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedjob_operator._adapters.run_folder import JOB_FILE, leader_folder, program_name, read_job
-from fedjob_operator._api.resolve import federation_of, has_tls
+from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.results import WRITER_MODULE
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import Serving
@@ -46,7 +45,7 @@ from fedjob_protocol._messages.registration import (
     members_variable,
     registration_variable,
 )
-from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION, credential, pod_environment, pod_holder
+from fedjob_protocol._privacy.credentials import credential, pod_environment, pod_holder
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import Forked, ForkServer, Invocation
@@ -343,8 +342,6 @@ class LocalPods:
             flags = list(settings.sessions or ())
             if action.index == 0 and settings.members_folder:
                 flags += ["--members-dir", str(settings.members_folder)]
-            if has_tls(job.spec) and not ipaddress.ip_address(host).is_loopback:  # all others listen on loopback
-                flags.append(REQUIRE_TLS_OPTION)
             algorithm_environment = algorithm_variables(job, settings.code_path or settings.trainer_path)
             return "fedjob_aggregator", [*address, *replica, *flags], self._registration(job) | algorithm_environment
         origin = job.status.origin

@@ -140,13 +140,8 @@ def has_on_demand_pods(spec: FederatedJobSpec) -> bool:
 
 
 def client_privacy(spec: FederatedJobSpec) -> Privacy | None:
-    """Return the settings of privacy if clients and aggregator need them; TLS alone is not their concern."""
+    """Return the settings of privacy if they turn something on."""
     return spec.privacy if spec.privacy and spec.privacy.hides_clients else None
-
-
-def has_tls(spec: FederatedJobSpec) -> bool:
-    """Return whether the job's traffic has to be encrypted."""
-    return spec.privacy is not None and spec.privacy.has_tls
 
 
 def is_secure(spec: FederatedJobSpec) -> bool:

@@ -496,7 +496,7 @@ class FederatedJobSpec(Message):
     """Destination of the model, its card and the report, which are written before the job is Complete. May be changed
     or removed until then. Default: they stay on the aggregator's volume."""
     privacy: Privacy | None = None
-    """TLS between pods, secure aggregation and differential privacy. Immutable. Default: none."""
+    """Secure aggregation and differential privacy. Immutable. Default: none."""
     aggregator: Aggregator = Aggregator()
     """The program that stores the model. Immutable except for its template. Default: one, with 1Gi of storage."""
     evaluation: Evaluation = Evaluation()

@@ -32,10 +32,8 @@ ROLE_LABEL: Final = f"{GROUP}/role"
 INDEX_LABEL: Final = f"{GROUP}/index"
 EXTENDED_LABEL: Final = f"{GROUP}/extended-after"
 """On model servers: ``status.extendedAfter``, so that they are replaced when their job is complete again."""
-TLS_LABEL: Final = f"{GROUP}/tls"
-"""On pods that serve HTTPS."""
 READER_SECRET_ANNOTATION: Final = f"{GROUP}/reader-secret"
-"""On aggregators: name of the Secret with which users of ``fedjob`` read models and rounds."""
+"""On aggregators and model servers: name of the Secret with which users read models and rounds, or predict."""
 REQUEST_ANNOTATION: Final = f"{GROUP}/request"
 """On a job that a researcher has asked for in a project: the id of that request."""
 
@@ -118,6 +116,11 @@ class FederatedJob(Message):
     def training_uid(self) -> str:
         """Unique id by which programs and stored rounds know the job: that of the first job on its volume."""
         return self.status.volume.job_uid if self.status.volume else self.metadata.uid
+
+    @property
+    def server_name(self) -> str:
+        """Name of the Service and the Deployment of the model servers."""
+        return f"{self.metadata.name}-serve"
 
     @property
     def ignored_edits(self) -> tuple[str, ...]:

@@ -10,12 +10,11 @@ hub.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_operator._api.resolve import federation_of, has_tls, is_secure
+from fedjob_operator._api.resolve import federation_of, is_secure
 from fedjob_operator._api.settings import NetworkSettings
 from fedjob_operator._api.status_models import Origin
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.key_ids import has_ed25519
 from fedjob_operator._build.names import (
     SERVER_ROLE,
     TOKEN_KEY,
@@ -32,6 +31,7 @@ from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import (
     AGGREGATOR_KEY_VARIABLE,
     IDENTITY_VARIABLE,
+    PREDICT,
     READER,
     SHOWN_VARIABLE,
     TLS_AUTHORITY_VARIABLE,
@@ -49,6 +49,8 @@ AUTHORITY_KEY: Final = "ca.crt"
 """Key with the certificate of the job's authority, under the name that gateways expect."""
 READER_SECRET: Final = READER
 """Purpose of the Secret for users of ``fedjob``, which only allows reading models and the round log."""
+PREDICT_SECRET: Final = PREDICT
+"""Purpose of the Secret for users of the model servers."""
 REGISTRATION_SECRET: Final = "registration"  # noqa: S105 - the name's end
 """Purpose of the Secret with which clients outside the cluster register, unless the job names one."""
 
@@ -75,31 +77,32 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
         parties = [index for role, index in pods if role == PodRole.CLIENT]
         for party in parties:
             data[_entry_name(IDENTITY_VARIABLE, PodRole.CLIENT, party)] = identity_secret(job_key, party)
-    if has_tls(job.spec):
-        data |= _certificates(job, _authority(job, job_key), pods)
+    data |= _certificates(job, Authority(job_key), pods)
     return _secret(job, pod_secret_name(job, role, index), data)
 
 
-def _authority(job: FederatedJob, job_key: str) -> Authority:
-    return Authority(job_key, is_ed25519=has_ed25519(job))
-
-
 def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
-    """Return the entries for TLS. Model servers use it only to call the aggregator, so they get no certificate."""
-    dns_names: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)]}
+    """Return the entries for TLS. Pods behind a Service also have its names."""
+    dns_names: dict[str, list[str]] = {PodRole.AGGREGATOR: [service_host(job)], SERVER_ROLE: _server_hosts(job)}
     issued = {
         _entry_name(TLS_POD_VARIABLE, role, index): authority.issue(role, index, dns_names.get(role, ()))
         for role, index in pods
-        if role != SERVER_ROLE
     }
     return {AUTHORITY_KEY: authority.certificate(), **issued}
 
 
+def _server_hosts(job: FederatedJob) -> list[str]:
+    """Return the names under which applications call the model servers, also through a forwarded port."""
+    service = job.server_name
+    in_namespace = f"{service}.{job.metadata.namespace}"
+    return [service, in_namespace, f"{in_namespace}.svc", f"{in_namespace}.svc.cluster.local", "localhost"]
+
+
 def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
-    """Return a Secret with one credential, `READER_SECRET` or `REGISTRATION_SECRET`, and the job's authority."""
-    data = {TOKEN_KEY: credential(aggregator_key(job_key), purpose)}
-    if has_tls(job.spec):
-        data[AUTHORITY_KEY] = _authority(job, job_key).certificate()
+    """Return a Secret with the job's authority and one credential: of a reader, for registration or for predictions."""
+    is_for_servers = purpose == PREDICT_SECRET
+    key = pod_environment(job_key, SERVER_ROLE, 0)[TOKEN_VARIABLE] if is_for_servers else aggregator_key(job_key)
+    data = {TOKEN_KEY: credential(key, purpose), AUTHORITY_KEY: Authority(job_key).certificate()}
     return _secret(job, secret_name(job, purpose), data)
 
 
@@ -114,12 +117,9 @@ def credential_variables(job: FederatedJob, role: str, index: int) -> list[Docum
     variables = [TOKEN_VARIABLE, AGGREGATOR_KEY_VARIABLE if role == PodRole.AGGREGATOR else SHOWN_VARIABLE]
     if role == PodRole.CLIENT and is_secure(job.spec):
         variables.append(IDENTITY_VARIABLE)
-    if role != SERVER_ROLE and has_tls(job.spec):
-        variables.append(TLS_POD_VARIABLE)
+    variables.append(TLS_POD_VARIABLE)
     credentials = [secret_variable(variable, name, _entry_name(variable, role, index)) for variable in variables]
-    if has_tls(job.spec):
-        credentials.append(secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY))
-    return credentials
+    return [*credentials, secret_variable(TLS_AUTHORITY_VARIABLE, name, AUTHORITY_KEY)]
 
 
 def secret_variable(variable: str, secret: str, key: str) -> Document:

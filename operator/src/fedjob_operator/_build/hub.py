@@ -192,7 +192,7 @@ class HubObjects:
         container["ports"] = [{"name": name, "containerPort": port, "protocol": "TCP"} for name, port in ports.items()]
         container["livenessProbe"] = http_probe(HEALTH_PATH, periodSeconds=10, timeoutSeconds=5, failureThreshold=12)
         for probe in ("startupProbe", "livenessProbe"):
-            container[probe]["httpGet"] |= {"port": "admin", "scheme": "HTTPS"}
+            container[probe]["httpGet"]["port"] = "admin"
         return container
 
     def _environment(self) -> dict[str, str]:

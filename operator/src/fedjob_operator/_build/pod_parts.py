@@ -41,7 +41,13 @@ _OUR_CONTAINERS: Final = {
 
 
 def program_container(
-    *, name: str, image: str, port: int, resources: Mapping[str, Any], environment: Mapping[str, str], start_seconds: int = 0
+    *,
+    name: str,
+    image: str,
+    port: int,
+    resources: Mapping[str, Any],
+    environment: Mapping[str, str],
+    start_seconds: int = 0,
 ) -> Document:
     """Return the restricted container of one of our programs. It may take an hour to start, or ``start_seconds``."""
     variables = {
@@ -70,7 +76,11 @@ def program_container(
         # Makes a pod ready once its program serves. The program delays its answer until then, so a slow start causes no
         # Warning events. A readiness probe would also cause some while the pod ends.
         "startupProbe": http_probe(
-            READY_PATH, initialDelaySeconds=1, periodSeconds=1, timeoutSeconds=600, failureThreshold=max(3600, start_seconds)
+            READY_PATH,
+            initialDelaySeconds=1,
+            periodSeconds=1,
+            timeoutSeconds=600,
+            failureThreshold=max(3600, start_seconds),
         ),
         "volumeMounts": [
             {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a volume of the pod's own
@@ -96,8 +106,8 @@ def restricted_container(name: str) -> Document:
 
 
 def http_probe(path: str, **settings: int) -> Document:
-    """Return a probe of the port ``http``."""
-    return {"httpGet": {"path": path, "port": "http"}, **settings}
+    """Return a probe of the port ``http``. A kubelet verifies no certificate, and sends no token."""
+    return {"httpGet": {"path": path, "port": "http", "scheme": "HTTPS"}, **settings}
 
 
 def pod_spec(container: Document, volumes: list[Document], settings: JobSettings) -> Document:

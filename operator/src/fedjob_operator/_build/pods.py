@@ -13,15 +13,21 @@ from signal import SIGTERM
 from typing import Any, Final
 
 from fedjob_operator._api.code import groups_with_code
-from fedjob_operator._api.resolve import federation_of, has_tls
+from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
 from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, READER_SECRET_ANNOTATION, TLS_LABEL, FederatedJob
+from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, READER_SECRET_ANNOTATION, FederatedJob
 from fedjob_operator._api.workload import WorkloadRules, rules_of
-from fedjob_operator._build.access import READER_SECRET, REGISTRATION_SECRET, credential_variables, secret_variable
+from fedjob_operator._build.access import (
+    PREDICT_SECRET,
+    READER_SECRET,
+    REGISTRATION_SECRET,
+    credential_variables,
+    secret_variable,
+)
 from fedjob_operator._build.claims import client_claims
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, with_code
 from fedjob_operator._build.code_steps import as_preparation, complete_steps
@@ -59,7 +65,6 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT, HEALTH_PATH, READY_PATH, model_path
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, members_variable, registration_variable
-from fedjob_protocol._privacy.credentials import REQUIRE_TLS_OPTION
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE, device_in_pod
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, gpus_variable
@@ -102,8 +107,6 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     queue_labels, queue_annotations = queue_metadata(job, action)
     identity_labels = pod_labels(job, action.role, action.index, action.ordinal)
     metadata["labels"] = {**queue_labels, **as_object(template_metadata.get("labels")), **identity_labels}
-    if has_tls(job.spec):
-        metadata["labels"][TLS_LABEL] = "true"
     if template_metadata.get("finalizers"):
         metadata["finalizers"] = template_metadata["finalizers"]
     if annotations := {**queue_annotations, **annotations_of(template_metadata), **annotations}:
@@ -162,8 +165,7 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
         ValueError: As `build_pod`.
     """
     # The name before the @ is what the caller verifies. It has no index, since any aggregator may answer.
-    prefix = f"https://{PodRole.AGGREGATOR}@" if has_tls(job.spec) else "http://"
-    root = f"{prefix}{service_host(job)}:{AGGREGATOR_PORT}"
+    root = f"https://{PodRole.AGGREGATOR}@{service_host(job)}:{AGGREGATOR_PORT}"
     config = server_config(job, digest=serving.model.digest, model_url=root + model_path(serving.model.round))
     container = _client_container(job, config, settings.client.resources, settings)
     container["readinessProbe"] = http_probe(READY_PATH)  # there is a Service in front of them
@@ -178,7 +180,10 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
         server_labels[EXTENDED_LABEL] = str(job.status.extended_after)
     metadata = {
         "labels": {**as_object(template_metadata.get("labels")), **server_labels},
-        "annotations": annotations_of(template_metadata),
+        "annotations": {
+            **annotations_of(template_metadata),
+            READER_SECRET_ANNOTATION: secret_name(job, PREDICT_SECRET),
+        },
     }
     spec = {
         "replicas": serving.replicas,
@@ -215,8 +220,6 @@ def _with_templates(
     generated_container = spec["containers"][0]
     if role != PodRole.RESULTS:  # that pod serves nothing, and has a reader's credentials
         generated_container["env"] += credential_variables(job, role, index)
-        if has_tls(job.spec):
-            _require_tls(generated_container, serves=role != SERVER_ROLE)
     generated_container["env"] += _log_variables(job, role, index, settings)
     pod, container = templated(spec, template, settings)
     if store_secret := _store_secret(job, role):
@@ -236,14 +239,6 @@ def _store_secret(job: FederatedJob, role: str) -> str | None:
     if role == PodRole.AGGREGATOR or job.spec.object_store is None:
         return None
     return job.spec.object_store.secret_ref.name
-
-
-def _require_tls(container: Document, *, serves: bool) -> None:
-    """Let the program start only with TLS; if it ``serves`` HTTPS, so do its probes."""
-    container["command"].append(REQUIRE_TLS_OPTION)  # not in `args`, which a template would replace
-    for probe in ("startupProbe", "livenessProbe"):
-        if serves and probe in container:
-            container[probe]["httpGet"]["scheme"] = "HTTPS"
 
 
 def _check_gpus(gpus: int, template: Mapping[str, Any]) -> None:

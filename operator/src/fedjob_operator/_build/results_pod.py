@@ -6,7 +6,6 @@ that reads models and rounds. The kubelet, not the operator, reads the Secret fo
 
 from typing import Final
 
-from fedjob_operator._api.resolve import has_tls
 from fedjob_operator._api.results import JOB_VARIABLE, SOURCE_VARIABLE, TARGET_VARIABLE, WRITER_MODULE, located
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document
@@ -53,8 +52,7 @@ def results_pod_spec(job: FederatedJob, aggregator_url: str | None, settings: Jo
     if aggregator_url:  # this Secret is created with the first aggregator
         reader = secret_name(job, READER_SECRET)
         container["env"].append(secret_variable(SHOWN_VARIABLE, reader, TOKEN_KEY))
-        if has_tls(job.spec):
-            container["env"].append(secret_variable(TLS_AUTHORITY_VARIABLE, reader, AUTHORITY_KEY))
+        container["env"].append(secret_variable(TLS_AUTHORITY_VARIABLE, reader, AUTHORITY_KEY))
     scratch_bytes = 3 * job.spec.model.max_bytes + _REPORT_BYTES  # the last and the best model, and one download
     volumes: list[Document] = [{"name": "tmp", "emptyDir": {"sizeLimit": str(scratch_bytes)}}]
     if claim := job.spec.results.claim_name:

@@ -11,6 +11,7 @@ from typing import Any, Final
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
+from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._privacy import settings
 
@@ -52,7 +53,7 @@ def privacy_of(job: FederatedJob) -> Privacy:
     requested = job.spec.privacy or settings.Privacy()
     secure_sums = requested.secure_aggregation
     privacy = Privacy(
-        tls=requested.has_tls and not _is_local(job),
+        tls=_has_tls(job, requested),
         min_parties=secure_sums.min_parties if secure_sums else None,
     )
     noise = requested.differential
@@ -117,14 +118,15 @@ def privacy_line(job: FederatedJob) -> str:
     """Return the protection of a job in one line; empty if it has none."""
     privacy = privacy_of(job)
     clauses = [spending_text(privacy), features_text(privacy)]
-    wants_tls = job.spec.privacy is not None and job.spec.privacy.has_tls
-    if wants_tls and not privacy.tls:
+    if client_privacy(job.spec) and not privacy.tls:
         has_certificate = CERTIFICATE_ANNOTATION in job.metadata.annotations
         clauses.append("TLS to members" if has_certificate else "loopback in place of TLS")
     return "; ".join(filter(None, clauses))
 
 
-def _is_local(job: FederatedJob) -> bool:
-    """Return whether a job runs on one machine. On a cluster, it gets its container images when it is accepted."""
-    is_accepted = bool(job.status.layout)
-    return is_accepted and job.status.images is None
+def _has_tls(job: FederatedJob, requested: settings.Privacy) -> bool:
+    """Return whether all rounds ran in pods with TLS. On a cluster, a job gets its images when it is accepted."""
+    if job.status.images is None:
+        return requested.hides_clients and not job.status.layout
+    # Up to release 0.5, which wrote no `acceptedBy`, a job had to ask for it.
+    return job.status.accepted_by is not None or requested.hides_clients or bool(requested.tls)

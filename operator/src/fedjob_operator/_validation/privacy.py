@@ -43,7 +43,6 @@ LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configurati
 _FLOWER: Final = "fedjob_client.flower:App"
 _COLUMNS: Final = "spec.privacy.columns"
 PROTECTIONS: Final = {
-    "tls": "true",
     "secureAggregation": "{}",
     "differential": "its unit, noiseMultiplier and maxEpsilon",
 }
@@ -55,8 +54,6 @@ def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
     """Yield the fields that contradict ``spec.privacy``. The CRD states these rules in CEL, too."""
     if (privacy := spec.privacy) is None:
         return
-    if privacy.tls is False and privacy.hides_clients:
-        yield Problem("spec.privacy.tls", f"false, but a job with {_EITHER} always uses TLS; remove it")
     if privacy.columns and not privacy.hides_clients:
         yield Problem(_COLUMNS, "are only for secureAggregation or differential; add one of them, or remove the list")
     if is_secure(spec) and has_on_demand_pods(spec):

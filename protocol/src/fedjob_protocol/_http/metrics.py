@@ -1,9 +1,11 @@
 """Prometheus metrics: those that several programs have, and their server."""
 
 import io
+import socket
+import ssl
 from collections.abc import Iterator, Mapping
 from socketserver import TCPServer
-from typing import Final
+from typing import Any, Final
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
 from prometheus_client import CollectorRegistry, Gauge, make_wsgi_app
@@ -59,6 +61,14 @@ class _Scrape(Handler, WSGIRequestHandler):
 
 class _MetricsServer(ThreadedServer, WSGIServer):
     port_option = "--metrics-port"
+    tls: ssl.SSLContext | None = None
+
+    @override
+    def get_request(self) -> tuple[socket.socket, Any]:
+        connection, address = super().get_request()
+        if self.tls is not None:  # the first read shakes hands, in the connection's thread and under its time limit
+            connection = self.tls.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
+        return connection, address
 
     @override
     def server_bind(self) -> None:
@@ -66,9 +76,10 @@ class _MetricsServer(ThreadedServer, WSGIServer):
         self.setup_environ()
 
 
-def serve_metrics(registry: CollectorRegistry, host: str, port: int) -> TCPServer:
+def serve_metrics(registry: CollectorRegistry, host: str, port: int, tls: ssl.SSLContext | None = None) -> TCPServer:
     """Answer scrapes from daemon threads; raise `CannotListenError` if the port cannot be used."""
     server = _MetricsServer((host, port), _Scrape)
+    server.tls = tls
     server.set_app(make_wsgi_app(registry))
     server.start()
     return server

@@ -256,7 +256,9 @@ class HttpServer(uvicorn.Server):
             ticking.get_loop().call_soon_threadsafe(ticking.cancel)
 
 
-def open_ports(program: str, settings: ServerSettings, registry: CollectorRegistry, risk: str | None) -> socket.socket:
+def open_ports(
+    program: str, settings: ServerSettings, registry: CollectorRegistry, risk: str | None, tls: ssl.SSLContext | None
+) -> socket.socket:
     """Serve a program's metrics and return its listening socket, or exit if a port cannot be used.
 
     ``risk`` describes what callers can do without a credential. If there is one, only loopback is allowed by default.
@@ -269,8 +271,8 @@ def open_ports(program: str, settings: ServerSettings, registry: CollectorRegist
         else:
             listening = process.listen(settings.host, settings.port)
         if settings.metrics_port is not None:
-            server = serve_metrics(registry, settings.host, settings.metrics_port)
-            _log.info("metrics at %s/metrics", process.base_url(server.socket))
+            server = serve_metrics(registry, settings.host, settings.metrics_port, tls)
+            _log.info("metrics at %s/metrics", process.base_url(server.socket, has_tls=tls is not None))
     except process.CannotListenError as error:
         sys.stderr.write(f"{program}: {error}\n")
         process.exit_now(process.EXIT_USAGE)

@@ -60,7 +60,7 @@ class ModelOrigin(Message):
     )
     """Credential for this one model; ``None``: the client's own, which another job's aggregator must not see."""
     authority: Annotated[str, Field(min_length=1, max_length=2048)] | None = Field(default=None, exclude_if=is_absent)
-    """Certificate of the other job's authority, if that job has TLS."""
+    """Certificate of the other job's authority, on a cluster."""
     max_model_bytes: int = Field(default=DEFAULT_MAX_MODEL_BYTES, ge=1)
 
 

@@ -1,4 +1,4 @@
-"""The certificate authority of a job with TLS, and the certificates of its pods, all derived from the job's key.
+"""The certificate authority of a job, and the certificates of its pods, all derived from the job's key.
 
 The keys are on the curve P-256, since BoringSSL, and with it Envoy, does not offer Ed25519 by default. Signatures need
 no random numbers (RFC 6979), and nothing here depends on the time. So each operator derives the same bytes, and nothing
@@ -13,9 +13,8 @@ from typing import Final, TypeAlias
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fedjob_protocol._privacy.credentials import AGGREGATOR, certified_name, pod_holder, tls_secret
@@ -29,7 +28,7 @@ _P256_HEADER: Final = bytes.fromhex("3041 020100 3013 06072a8648ce3d0201 06082a8
 
 cryptography always adds the public key, but the keys of all pods have to fit into one Kubernetes Secret.
 """
-_Key: TypeAlias = ec.EllipticCurvePrivateKey | Ed25519PrivateKey
+_Key: TypeAlias = ec.EllipticCurvePrivateKey
 _SIGNS_CERTIFICATES: Final = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,
@@ -44,11 +43,10 @@ _SIGNS_CERTIFICATES: Final = x509.KeyUsage(
 
 
 class Authority:
-    """The authority of the job with this key; with ``is_ed25519``, the one that release 0.2.0 derives."""
+    """The authority of the job with this key."""
 
-    def __init__(self, job_key: str, *, is_ed25519: bool = False) -> None:
+    def __init__(self, job_key: str) -> None:
         self._job_key = job_key
-        self._is_ed25519 = is_ed25519
         self._key = self._derived_key("authority")
         self._identifier = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key())
         # The name differs between jobs, since a proxy may trust several.
@@ -86,15 +84,11 @@ class Authority:
         return (b64encode(_pkcs8(key)) + b" " + b64encode(certificate)).decode()
 
     def _derived_key(self, holder: str) -> _Key:
-        if self._is_ed25519:
-            return Ed25519PrivateKey.from_private_bytes(tls_secret(self._job_key, holder))
         secret = int.from_bytes(tls_secret(self._job_key, f"p256/{holder}"))
         private_value = secret % (_P256_ORDER - 1) + 1  # a valid key is from 1 to the order less 1
         return ec.derive_private_key(private_value, ec.SECP256R1())
 
     def _signed(self, builder: x509.CertificateBuilder) -> x509.Certificate:
-        if self._is_ed25519:
-            return builder.sign(self._key, None)  # no hash to choose: Ed25519 has its own
         try:
             return builder.sign(self._key, SHA256(), ecdsa_deterministic=True)
         except (TypeError, UnsupportedAlgorithm):
@@ -117,8 +111,6 @@ class Authority:
 
 
 def _pkcs8(key: _Key) -> bytes:
-    if isinstance(key, Ed25519PrivateKey):
-        return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
     return _P256_HEADER + key.private_numbers().private_value.to_bytes(32)
 
 

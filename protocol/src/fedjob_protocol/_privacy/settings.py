@@ -1,8 +1,7 @@
 """``spec.privacy``, as the manifest has it and as clients and aggregator get it.
 
-`Privacy` switches on TLS, secure aggregation and differential privacy. The docstrings of its fields are the
-descriptions in the CRD. `Spending` travels the other way: it tells the operator how much of the budget for epsilon is
-used.
+`Privacy` switches on secure aggregation and differential privacy. The docstrings of its fields are the descriptions in
+the CRD. `Spending` travels the other way: it tells the operator how much of the budget for epsilon is used.
 """
 
 from collections.abc import Iterable
@@ -90,8 +89,9 @@ class DeclaredColumn(Message):
 class Privacy(Message):
     """Protection of the clients' data. Immutable."""
 
+    # Stored jobs have it, and so do the digests that their sites have approved.
     tls: Annotated[bool, Strict()] | None = None
-    """Encrypt the traffic between pods. Default: true with secureAggregation or differential, otherwise false."""
+    """Has no effect, since pods always use TLS. Default: unset."""
     secure_aggregation: SecureAggregation | None = None
     """Secure aggregation of updates, metrics and statistics. Default: the aggregator sees each update."""
     differential: Differential | None = None
@@ -104,11 +104,6 @@ class Privacy(Message):
     def hides_clients(self) -> bool:
         """True with secure aggregation or differential privacy, where clients report nothing but their update."""
         return self.secure_aggregation is not None or self.differential is not None
-
-    @property
-    def has_tls(self) -> bool:
-        """True if pods use TLS."""
-        return bool(self.tls) or self.hides_clients
 
     def of_unit(self, unit: PrivacyUnit) -> Differential | None:
         """Return the settings of differential privacy if it has this unit."""

@@ -20,7 +20,7 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._privacy.credentials import TLS_AUTHORITY_VARIABLE, TLS_POD_VARIABLE, certified_name
 
 _NAMED: Final = re.compile(r"https://((?:aggregator|client|evaluator)(?:-[0-9]{1,7})?)@(.*)", re.DOTALL)
-_REMEDY: Final = "the operator sets it in jobs with privacy.tls; do not change it in a template"
+_REMEDY: Final = "the operator sets it; do not change it in a template"
 
 
 class TlsError(FedJobError):
@@ -34,18 +34,18 @@ class PodTls:
     authority: str
     """Certificate of the job's authority, as PEM."""
     own: str = field(default="", repr=False)
-    """The pod's key and certificate; a model server has none."""
+    """The pod's key and certificate."""
 
     @classmethod
-    def read(cls, environment: Mapping[str, str], *, is_required: bool = False) -> Self | None:
-        """Return the credentials in the environment; ``None`` for a program without TLS.
+    def read(cls, environment: Mapping[str, str]) -> Self | None:
+        """Return the credentials in the environment; ``None`` for a program outside a pod, which has none.
 
         Raises:
-            TlsError: They are required or given in part, and the authority is missing or invalid.
+            TlsError: The authority is invalid, or missing beside a key.
         """
         authority = environment.get(TLS_AUTHORITY_VARIABLE, "")
         key_and_certificate = environment.get(TLS_POD_VARIABLE, "")
-        if not (authority or key_and_certificate or is_required):
+        if not (authority or key_and_certificate):
             return None
         try:
             trusting(authority)  # only to check that it is a certificate
@@ -134,4 +134,4 @@ def verified(url: str, authority: str | None = None) -> dict[str, Any]:
 def require_https(url: str) -> None:
     """Raise `TlsError` unless a URL has TLS."""
     if not url.startswith("https://"):
-        raise TlsError(f"{url} is not encrypted, so nothing is sent to it: the job has privacy.tls")
+        raise TlsError(f"{url} is not encrypted, so nothing is sent to it: pods use only TLS")

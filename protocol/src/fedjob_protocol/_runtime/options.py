@@ -66,8 +66,6 @@ class ServerSettings(CommandSettings):
     """TCP port for Prometheus, without authentication; 0 picks a free one. [default: none]"""
     insecure: bool = False
     """Listen beyond this machine without authentication."""
-    require_tls: Annotated[bool, Parameter(show=False)] = False
-    """Do not start without credentials for TLS; for jobs with privacy.tls."""
 
 
 class _Environment(config.Env):

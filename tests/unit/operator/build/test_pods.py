@@ -165,7 +165,8 @@ def test_a_pod_gets_its_own_credentials_from_a_secret(action):
     }
     assert {source["name"] for source in sources.values()} == {secret["metadata"]["name"]}
     values = {name: secret["stringData"][source["key"]] for name, source in sources.items()}
-    assert values == pod_environment("very-secret", action.role, action.index)
+    expected = pod_environment("very-secret", action.role, action.index)
+    assert values == expected | {name: values[name] for name in ("FEDJOB_TLS_AUTHORITY", "FEDJOB_TLS_POD")}
     assert not any(value in json.dumps(pod) for value in ("very-secret", *values.values()))
 
 
@@ -176,8 +177,8 @@ def test_secrets_of_ten_thousand_clients_are_small_enough_and_each_client_is_in_
         secret = pod_secret(job, "k", "client", first)
         names.add(secret["metadata"]["name"])
         found |= {key for key in secret["stringData"] if key.startswith("client-")}
-        assert sum(len(key) + len(value) for key, value in secret["stringData"].items()) < 1 << 19
-    assert (len(names), len(found)) == (10, 20_000)
+        assert sum(len(key) + len(value) for key, value in secret["stringData"].items()) < 1 << 20
+    assert (len(names), len(found)) == (10, 30_000)
 
 
 def test_images_are_pinned_for_the_life_of_a_job():

@@ -23,7 +23,7 @@ def test_servers_fetch_the_jobs_model_from_its_aggregator_and_read_no_data():
     found = deployment()
     config = ClientConfig.model_validate_json(environment(found["spec"]["template"])["FEDJOB_CONFIG"])
     assert config.role is Role.SERVER
-    assert config.model_url == "http://mnist-aggregator.lab.svc:9000/v1/models/4"
+    assert config.model_url == "https://aggregator@mnist-aggregator.lab.svc:9000/v1/models/4"
     assert config.model_digest == chain_digest(4)
 
 

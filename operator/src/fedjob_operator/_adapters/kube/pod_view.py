@@ -17,7 +17,7 @@ from typing import Final
 from fedjob_operator._adapters.kube.documents import integer, job_of, label, meta, text, time, uid_of
 from fedjob_operator._adapters.kube.stops import LOST_CONTAINER, disruption_of, is_refusal, stop_of
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL, TLS_LABEL
+from fedjob_operator._api.v1alpha1 import INDEX_LABEL, ROLE_LABEL
 from fedjob_operator._build.names import (
     CORRECTION_LABEL,
     FETCH_CONTAINER,
@@ -312,11 +312,11 @@ def _host(document: Document) -> str | None:
 
 
 def _url(document: Document, role: PodRole, index: int) -> str | None:
-    """Return the URL of a pod; with TLS it has the name that callers verify."""
+    """Return the URL of a pod, with the name that callers verify."""
     if (host := _host(document)) is None:
         return None
     port = AGGREGATOR_PORT if role is PodRole.AGGREGATOR else CLIENT_PORT
-    return f"https://{role}-{index}@{host}:{port}" if label(document, TLS_LABEL) == "true" else f"http://{host}:{port}"
+    return f"https://{role}-{index}@{host}:{port}"
 
 
 def _silent_since(pod: _Pod) -> datetime | None:

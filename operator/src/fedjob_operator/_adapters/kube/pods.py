@@ -48,6 +48,7 @@ from fedjob_operator._api.status_models import KeptVolume, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, JOB_UID_LABEL, FederatedJob
 from fedjob_operator._build.access import (
+    PREDICT_SECRET,
     READER_SECRET,
     REGISTRATION_SECRET,
     network_policy,
@@ -172,6 +173,7 @@ class KubePods:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
         try:
             await self._create(job, SECRETS, pod_secret(job, self.job_key, SERVER_ROLE, 0))
+            await self._create(job, SECRETS, token_secret(job, self.job_key, PREDICT_SECRET))
             if self.settings.network is not None:
                 await self._create(job, POLICIES, server_policy(job))
             await self._create(job, SERVICES, server_service(job, serving), job.status.volume)
@@ -370,7 +372,7 @@ def through_api_server(server: str, cache: PodCache, url: str) -> str:
     """Map the URL of a pod to the API server's proxy for this pod.
 
     Only the operator's own calls use the proxy; tasks contain the pods' URLs. The proxy forwards the header with the
-    credential, and removes our ``Authorization``. It encrypts the way to a pod with TLS, but verifies no certificate.
+    credential, and removes our ``Authorization``. It encrypts the way to the pod, but verifies no certificate.
     """
     parts = urlsplit(url)
     key = cache.key
@@ -378,6 +380,5 @@ def through_api_server(server: str, cache: PodCache, url: str) -> str:
     if pod is None:
         raise CallError(f"{url}: there is no ready pod at this address")
     name = pod_name(key.name, pod.role, pod.index, pod.ordinal)
-    name = f"https:{name}" if parts.scheme == "https" else name
     query = f"?{parts.query}" if parts.query else ""
-    return f"{server}/api/v1/namespaces/{key.namespace}/pods/{name}:{parts.port}/proxy{parts.path}{query}"
+    return f"{server}/api/v1/namespaces/{key.namespace}/pods/https:{name}:{parts.port}/proxy{parts.path}{query}"

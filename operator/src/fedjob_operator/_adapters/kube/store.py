@@ -23,11 +23,9 @@ from fedjob_operator._adapters.kube.nesting import is_nested
 from fedjob_operator._adapters.kube.volumes import Volumes
 from fedjob_operator._api.accepted_spec import spec_in_effect, spec_record
 from fedjob_operator._api.problems import problems_of
-from fedjob_operator._api.resolve import has_tls
 from fedjob_operator._api.status import Condition, FederatedJobStatus
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase, as_object, dump, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob, ObjectMeta
-from fedjob_operator._build.key_ids import has_ed25519
 from fedjob_operator._core.scheduling.startup import choose_checkpoint
 from fedjob_operator._core.state.actions import FindOrigin
 from fedjob_operator._core.state.conditions import finish
@@ -173,8 +171,7 @@ class KubeJobStore:
             return replace(search, message=f"the aggregator of job {source.name} is not ready to serve it")
         job_key = self.job_key(chosen.uid)
         token = credential(aggregator_key(job_key), model_holder(chosen.round))
-        authority = Authority(job_key, is_ed25519=has_ed25519(other)).certificate() if has_tls(other.spec) else None
-        return replace(search, url=newest.url, token=token, authority=authority)
+        return replace(search, url=newest.url, token=token, authority=Authority(job_key).certificate())
 
     async def _report(self, document: Document, problem: str) -> None:
         """Record in the status that the resource is invalid; best effort."""

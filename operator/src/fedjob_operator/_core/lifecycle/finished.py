@@ -107,7 +107,7 @@ def _serve(context: Context, status: FederatedJobStatus) -> Step:
     serving = None
     if best is not None and (replicas > 0 or not is_gone):
         model = CommittedModel(round=best.round, digest=best.digest)
-        serving = Serving(replicas=replicas, service=f"{context.job.metadata.name}-serve", model=model)
+        serving = Serving(replicas=replicas, service=context.job.server_name, model=model)
     status = status.model_copy(update={"serving": serving})
     if written is None or written != serving:  # the status is written before anything is created
         return Step(status=status)

@@ -195,7 +195,7 @@ class OriginSeen:
     token: str | None = field(default=None, repr=False)
     """Credential for this one model."""
     authority: str | None = None
-    """Certificate of the other job's authority, if it has TLS."""
+    """Certificate of the other job's authority."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,6 +13,7 @@ from fedjob_operator._core.state.actions import CreatePod, DeletePod
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_operator._ports import CallError
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import aggregator_key, credential
 from tests.support.builders import JobBuilder, chain_digest
 from tests.unit.operator.adapters.kube.fake_api import FakeApi, conflict, refused, unavailable
@@ -71,7 +72,8 @@ async def test_dependencies_are_created_before_the_aggregator(api, job_pods):
         ("pods", "job-aggregator-0-0"),
     ]
     reader = credential(aggregator_key(f"key of {NEW}"), "reader")
-    assert api.find(SECRETS, "job-22222222-reader")["stringData"] == {"token": reader}
+    authority = Authority(f"key of {NEW}").certificate()
+    assert api.find(SECRETS, "job-22222222-reader")["stringData"] == {"token": reader, "ca.crt": authority}
     assert job_pods.view() == [(PodRole.AGGREGATOR, 0, 0, PodPhase.STARTING)]
     assert job_pods.woken == [NEW]
 
@@ -284,6 +286,7 @@ async def test_servers_are_created_with_their_dependencies_and_then_only_scaled(
     assert api.find(DEPLOYMENTS, "job-serve")["spec"]["replicas"] == 2
     assert made(api) == [
         ("secrets", "job-22222222-pods-0"),
+        ("secrets", "job-22222222-predict"),
         ("services", "job-serve"),
         ("deployments", "job-serve"),
     ]

@@ -56,11 +56,11 @@ def test_a_new_pod_is_starting_since_its_creation():
 )
 def test_a_ready_pod_answers_at_its_address(role, port):
     seen = view(ready(role))
-    assert (seen.phase, seen.since, seen.url) == (PodPhase.READY, at(READY_AT), f"http://10.244.0.7:{port}")
+    assert (seen.phase, seen.since, seen.url) == (PodPhase.READY, at(READY_AT), f"https://{role}-3@10.244.0.7:{port}")
 
 
 def test_an_ipv6_address_is_bracketed():
-    assert view(ready(ip="fd00:10:244::7")).url == f"http://[fd00:10:244::7]:{CLIENT_PORT}"
+    assert view(ready(ip="fd00:10:244::7")).url == f"https://client-3@[fd00:10:244::7]:{CLIENT_PORT}"
 
 
 @pytest.mark.parametrize("address", ["", "127.0.0.1/../evil", "evil.example", "10.0.0.1:80", None, 7])

@@ -10,8 +10,7 @@ from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import ConditionType, Phase
-from fedjob_operator._build.access import pod_secret
-from fedjob_operator._build.key_ids import job_key_id
+from fedjob_operator._build.access import pod_secret, pod_secret_name
 from fedjob_operator._build.pods import build_pod
 from fedjob_operator._core.lifecycle.upgrade import step_before_upgrade
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
@@ -174,12 +173,13 @@ def test_a_job_that_names_its_device_moves_to_that(images, device, image):
     assert image_and_device(with_gpus(images, is_on_cpu=True, device=device)) == (image, device)
 
 
-@pytest.mark.parametrize("fingerprint", ["0a1b2c3d", "another"])
-def test_a_job_of_0_2_0_moves_with_certificates_of_the_authority_that_its_sites_hold(fingerprint):
-    job = old(privacy={"tls": True}).with_status(key_id="0a1b2c3d").build()
-    moved, pod = moved_client(job, replace(CLUSTER, key_id=job_key_id(job, fingerprint)))
+@pytest.mark.parametrize("spec", [{}, {"privacy": {"tls": True}}, {"privacy": {"tls": False}}])
+def test_a_job_moves_to_pods_with_tls_and_new_secrets(spec):
+    job = old(**spec).with_status(key_id="0a1b2c3d").build()
+    moved, pod = moved_client(job, replace(CLUSTER, key_id="0a1b2c3d-tls"))
+    assert pod_secret_name(moved, "client", 0) != pod_secret_name(job, "client", 0)
     given = from_secret(pod, pod_secret(moved, "k", "client", 0))
-    authority = Authority("k", is_ed25519=True)
+    authority = Authority("k")
     assert moved.status.images.protocol == PROTOCOL_VERSION
     assert given[TLS_AUTHORITY_VARIABLE] == authority.certificate()
     assert given[TLS_POD_VARIABLE] == authority.issue("client", 0)

@@ -152,17 +152,12 @@ class Connection:
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Send a request and yield its successful response.
 
-        The model of an ``other_job`` is fetched with the TLS of that job, or without if it has none: the request holds
-        nothing of this job, and the digest proves the answer.
+        The model of an ``other_job`` is fetched with the authority of that job.
         """
         proxy = next((proxy for root, proxy in self.proxies.items() if url.startswith(f"{root}/")), None)
         try:
             # `verified` returns the URL with the options that check the server's certificate.
-            if other_job is None:
-                options = verified(url)
-            else:
-                options = verified(url, other_job.authority)
-                options["middlewares"] = ()  # without this job's demand for TLS
+            options = verified(url, other_job.authority if other_job else None)
             if body is not None and about is not None:
                 options |= self._audited(about, body)
             async with asyncio.timeout(max(seconds, SHORTEST_TRY_SECONDS) if seconds < math.inf else None):

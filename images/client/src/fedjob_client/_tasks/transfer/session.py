@@ -41,6 +41,8 @@ def open_session(
         context = trusting(tls.authority)
     elif authority is not None or has_https:
         context = server_context(authority)
+    # An aggregator keeps a connection for 75 s, which saves a pod the handshake. A site's proxy may end it sooner.
+    idle_seconds = 15 if tls is None else 60
     headers = dict(routes.VERSIONS)
     if token:
         headers[routes.TOKEN_HEADER] = token
@@ -49,7 +51,9 @@ def open_session(
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
         # Room for the pieces of an upload, and for 8 other requests beside them.
-        connector=aiohttp.TCPConnector(limit=8 + MAX_IN_FLIGHT, ssl=context, socket_factory=_probing_socket),
+        connector=aiohttp.TCPConnector(
+            limit=8 + MAX_IN_FLIGHT, ssl=context, socket_factory=_probing_socket, keepalive_timeout=idle_seconds
+        ),
         request_class=PatientRequest,
         middlewares=() if tls is None else (only_https,),
     )
