@@ -65,7 +65,7 @@ class HubServer:
         timing: Timing | None = None,
     ) -> None:
         settings.check()
-        pod_tls = PodTls.read(environment, is_required=settings.require_tls)
+        pod_tls = PodTls.read(environment)
         admin_tls = pod_tls.serving() if pod_tls else None
         self._tls = _public_tls(settings)
         self._ready = ready

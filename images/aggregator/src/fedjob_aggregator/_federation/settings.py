@@ -55,8 +55,6 @@ class HubSettings(CommandSettings):
     """Allow connections from other machines without TLS."""
     lease_seconds: Annotated[PositiveFloat | None, Parameter(show=False)] = None
     """Time without an announcement after which a job is paused."""
-    require_tls: Annotated[bool, Parameter(show=False)] = False
-    """Do not start without a pod's credentials for the coordinator's port."""
 
     @property
     def public_url(self) -> str:
