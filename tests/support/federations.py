@@ -99,9 +99,12 @@ class Daemon:
 
 
 class Agent(Daemon):
-    """A site that joins with a file, which it offers as `patients` by default."""
+    """A site that joins with a file, which it offers as `patients` by default. If it ``trusts``, no list is needed."""
 
-    def __init__(self, folder, invitation, file, *options, approval="Policy", data="patients", **variables):
+    def __init__(
+        self, folder, invitation, file, *options, approval="Policy", data="patients", trusts=True, **variables
+    ):
+        options = (*options, "--set", "trustResearchers=true") if trusts else options
         self.state, self.file = folder / "state", file
         given = "--data", f"{data}={file}", "--yes", "--approval", approval, "--state-dir", self.state
         super().__init__(folder, CLIENT, "join", invitation, *given, *options, **variables)
@@ -210,6 +213,7 @@ def listening_digest(folder, document, files):
             (tokens / name).write_text(f"token-of-{name}")
             data = {"patients": {"name": "table", "path": str(file)}}
             policy = {"strict": True, "statistics": {}, "data": data, "trainers": ["builtin:logistic"]}
+            policy["trustResearchers"] = True
             (site := folder / f"{name}.yaml").write_text(yaml.safe_dump(policy))
             token = {"FEDJOB_REGISTRATION_TOKEN": f"token-of-{name}"}
             stack.callback(HandStarted(folder, f"http://{address}", "--site", str(site), **token).kill)

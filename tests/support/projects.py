@@ -42,8 +42,11 @@ class ProjectTeam(ExitStack):
         self.enter_context(patch.dict(os.environ, DIRECT))
 
     def start(self, sources, *, approves=True, **proposal):
-        """Do all that comes before the first analysis. A source is a file, or that and further options of `join`."""
-        self.join(sources)
+        """Do all that comes before the first analysis. A source is a file, or that and further options of `join`.
+
+        The sites trust the researchers, unless the proposal lists ``analyses``.
+        """
+        self.join(sources, trusts="analyses" not in proposal)
         for researcher in (PROPOSAL | proposal)["researchers"]:
             if researcher != "coordinator":
                 self.log_in(researcher)
@@ -51,11 +54,13 @@ class ProjectTeam(ExitStack):
         if approves:
             self.approve()
 
-    def join(self, sources):
+    def join(self, sources, *, trusts=True):
         self.command("federation", "invite", "heart", *sources)
         for name, source in sources.items():
             arguments = source if isinstance(source, tuple) else (source,)
-            agent = Agent(self.folder / name, self.home / f"{name}.invitation", *arguments, approval="Ask")
+            agent = Agent(
+                self.folder / name, self.home / f"{name}.invitation", *arguments, approval="Ask", trusts=trusts
+            )
             self.agents[name] = self.enter_context(agent)
         for agent in self.agents.values():
             agent.wait_until(lambda agent=agent: "is connected" in agent.log(), "the connection")

@@ -11,7 +11,6 @@ from pydantic.alias_generators import to_snake
 
 from fedjob._errors import ManifestError, UsageError
 from fedjob._federation.draft import draft_from
-from fedjob._federation.project_derived import with_derived
 from fedjob._federation.project_offers import check_covered, project_offers
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
@@ -20,6 +19,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._build.requested_job import UnfitRequestError, parse_analysis, requested_job, subject_of
 from fedjob_protocol._federation.project_api import ProjectView
+from fedjob_protocol._federation.project_derived import with_derived
 from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 
@@ -44,7 +44,7 @@ def draft_in_project(federation: str, view: ProjectView, request: TablesRequest)
         secure=len(project.sites) >= MIN_PARTIES,
         project=project.name,
     )
-    draft = draft_from(source, replace(request, study=with_derived(request.study, project)))
+    draft = draft_from(source, replace(request, study=with_derived(request.study, project.definitions)))
     check_covered(check_document(draft.document).spec, project)
     return draft
 

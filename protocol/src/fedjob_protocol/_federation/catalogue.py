@@ -61,6 +61,8 @@ class SiteOffer(Answer):
     """The pretrained models that the site loads, as ``NAME`` or ``NAME@REVISION``."""
     algorithms: _Names = ()
     approval: ApprovalMode = ApprovalMode.ASK
+    trusts_researchers: bool = Field(default=False, exclude_if=is_absent)
+    """True if an analysis needs no person although no list has it."""
     accepts_code: bool = False
     requires_secure_aggregation: bool = False
     allow: _Names = ()

@@ -1,22 +1,29 @@
-"""A project: a purpose, columns, sites, researchers and an end, which each site approves once for many analyses.
+"""A project: a purpose, columns, sites, researchers, a list of analyses and an end, which each site approves once.
 
 The coordinator writes a `Proposal`. The hub adds the researchers' keys, and each site approves the digest of the
 resulting `Project`. A later proposal of the same name is an *amendment*, and is approved again.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, date, datetime
+from functools import lru_cache
 from typing import Annotated, Final
 
 from pydantic import Field, ValidationInfo, field_validator
 
+from fedjob_protocol._federation.analyses import Analysis, ListedAnalyses, ListedAnalysis
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.names import MAX_SITES, Label
 from fedjob_protocol._formula.derived import defined
 from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
 from fedjob_protocol._privacy.secure_api import Identity, digest_of
+from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
@@ -60,6 +67,8 @@ class Proposal(Message):
     """The sites that take part in every analysis. Default: all that have joined."""
     workloads: tuple[Identifier, ...] = Field(default=("studies",), min_length=1, max_length=10)
     """The kinds of analysis: `studies` and `trees`."""
+    analyses: ListedAnalyses = Field(default=(), exclude_if=lambda analyses: not analyses)
+    """The analyses that run without a further approval, each with a `name` and the arguments of `fit`."""
     refresh: date | None = None
     """In an amendment, a new date makes each site read its table again."""
     until: date
@@ -69,6 +78,10 @@ class Proposal(Message):
     def definitions(self) -> tuple[DerivedColumn, ...]:
         """The columns of `derived`, each after those that it uses."""
         return _definitions(self.derived)
+
+    def analysis_of(self, entry: ListedAnalysis) -> Analysis:
+        """Return the analysis of an entry; raise `ValueError` if it is invalid."""
+        return _analysis_of(entry.model_dump_json(), self.data, self.columns, tuple(self.derived.items()))
 
     @field_validator("derived")
     @classmethod
@@ -84,6 +97,11 @@ class Proposal(Message):
                 remedy = "add it there, or put a value in quotes"
                 raise ValueError(f"{each.alias} reads {min(unknown)!r}, which is not among the columns; {remedy}")
         return derived
+
+
+@lru_cache(maxsize=2048)  # an agent compares a waiting job with all entries after each poll
+def _analysis_of(entry: str, data: str, columns: tuple[str, ...], derived: tuple[tuple[str, str], ...]) -> Analysis:
+    return ListedAnalysis.model_validate_json(entry).analysis(data, columns, _definitions(dict(derived)))
 
 
 def _definitions(derived: Mapping[str, str]) -> tuple[DerivedColumn, ...]:
@@ -112,6 +130,29 @@ class Project(Proposal):
     def digest(self) -> str:
         """The digest that a site approves, and that a researcher names in each request."""
         return digest_of("project", self)
+
+    @property
+    def sample(self) -> Sample:
+        """The columns, as far as they decide whether two analyses are the same."""
+        columns = {name_key(column.name): column for column in self.declared}
+        return Sample(columns, frozenset(map(name_key, self.complete)))
+
+    def listed_as(self, asked: Analysis) -> str | None:
+        """Return the name of the first entry that covers an analysis."""
+        sample = self.sample
+        for entry in self.analyses:
+            with suppress(ValueError):  # an invalid entry covers nothing
+                if any(covers(listed, asked, sample) for listed in self._readings(entry)):
+                    return entry.name
+        return None
+
+    def _readings(self, entry: ListedAnalysis) -> Iterator[Analysis]:
+        analysis = self.analysis_of(entry)
+        yield analysis
+        # Without masks, each site's own sums leave anyway, and a draft adds the estimates that follow from them.
+        if analysis.study and len(self.sites) < MIN_PARTIES and "siteEstimates" not in entry.arguments:
+            study = StudyParameters.model_validate(analysis.study.for_sites() | {"siteEstimates": True})
+            yield replace(analysis, study=study)
 
     def has_ended(self, now: datetime) -> bool:
         """Return whether the last day is over."""

@@ -15,6 +15,7 @@ from fedjob_aggregator._federation.membership import Membership
 from fedjob_aggregator._federation.projects import HubProject
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
+from fedjob_protocol._federation.entry_problems import entry_problems
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.projects import COORDINATOR, MAX_PROJECT_BYTES, Project, Proposal
 from fedjob_protocol._federation.units import offered_columns, unit_key
@@ -147,6 +148,8 @@ def _own_problems(proposal: Proposal, now: datetime) -> Iterator[str]:
     for workload in proposal.workloads:
         if workload not in (usable := _table_workloads()):
             yield f"workloads: {workload!r} cannot run in a project; use {' or '.join(usable)}"
+    for entry in proposal.analyses:
+        yield from (f"analyses: {entry.name!r}: {problem}" for problem in entry_problems(entry, proposal))
     if proposal.until < now.astimezone(UTC).date():
         yield f"until: {proposal.until} is in the past; name the project's last day"
 

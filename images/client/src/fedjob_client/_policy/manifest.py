@@ -15,6 +15,7 @@ from pydantic import Field, ValidationError, model_validator
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, with_image
+from fedjob_client._policy.listed import check_listed
 from fedjob_client._policy.placement import pods_for
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
@@ -144,7 +145,10 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolic
             algorithm = _with_allowed_traits(site, _named_algorithm(spec, config))
             wanted = config.model_copy(update=ClientConfig.naming(algorithm))
             policy = _placed(site, spec, group, wanted) if group.external.federation else site
-            yield group.name, policy, permitted(policy, wanted)
+            allowed = permitted(policy, wanted)
+            if not group.external.federation:  # there, a person is asked
+                check_listed(policy, wanted)
+            yield group.name, policy, allowed
         except ClientError as error:
             yield group.name, site, error
 

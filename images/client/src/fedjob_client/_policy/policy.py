@@ -25,6 +25,7 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.base_list import ListedBases
 from fedjob_client._policy.column_offer import ColumnOffers
 from fedjob_protocol._codes.metric_names import is_loss
+from fedjob_protocol._federation.analyses import ListedAnalyses
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.names import Label
 from fedjob_protocol._policy import sum_rules, terms
@@ -249,7 +250,13 @@ class SitePolicy(Message):
     require: Required = Required()
     """Secure aggregation or differential privacy, without which the site refuses a job."""
     approval: ApprovalMode | None = None
-    """In a federation: ``Ask``, the default, lets a person approve each job. ``Policy`` leaves that to the policy."""
+    """In a federation: ``Ask``, the default, lets a person approve each job. ``Policy`` leaves that to the policy,
+    except for analyses that it does not list."""
+    analyses: ListedAnalyses = Field(default=(), exclude_if=lambda analyses: not analyses)
+    """The studies, trees and fits by Newton that need no person outside a project. Each has a ``name`` and the
+    arguments of ``fit``. ``fedjob-client check`` prints the entry for a manifest."""
+    trust_researchers: StrictBool = Field(default=False, exclude_if=is_absent)
+    """Run analyses that no list has, without asking a person. Researchers can then read single patients."""
     code: Literal["Never", "Ask"] = "Never"
     """In a federation: whether jobs may bring code, which a person has to approve."""
     inputs: tuple[str, ...] = ()
@@ -258,6 +265,16 @@ class SitePolicy(Message):
 
     is_complete: ClassVar[bool] = False
     """True if everything that is not listed is refused, also built-in models and data."""
+
+    @field_validator("analyses")
+    @classmethod
+    def _are_valid(cls, entries: ListedAnalyses) -> ListedAnalyses:
+        for entry in entries:
+            try:
+                entry.analysis(data=None)
+            except ValueError as error:
+                raise ValueError(f"{entry.name!r}: {error}") from None
+        return entries
 
     def shown(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """Return the metrics that the server may learn."""

@@ -24,6 +24,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.audit import Proof, TaskKind
 from fedjob_client._policy.job_policy import mandate_of
+from fedjob_client._policy.listed import check_listed
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._program.answers import described
 from fedjob_client._program.auditor import Auditor
@@ -247,12 +248,14 @@ class Service:
         try:
             check_job = self.guard.permitted if self.guard else permitted
             config = check_job(self.settings.site, config)
+            if self.guard is None:  # in a federation, the agent has asked a person
+                check_listed(self.settings.site, asked)
             party = party_of(config, self.settings)
         except ClientError as error:
             why = printable(str(error)[:MAX_REFUSAL])
             if self._logged_refusal != (config.job_uid, why):  # the operator asks every few seconds
                 self._logged_refusal = config.job_uid, why
-                _log.error("job %s is refused: %s: %s", config.job_name, error.reason, why)
+                _log.error("job %s is refused: %s: %s", config.job_name, error.reason, printable(str(error)))
             raise self._refused(error, why) from error
         async with self._job_lock:
             if self.loaded is not None and self.loaded.config == config:

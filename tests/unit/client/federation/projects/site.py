@@ -39,8 +39,8 @@ def a_project(researchers=("ada", "ben"), columns=("age", "arm", "ill"), **chang
 class ProjectSite(Hospital):
     """Each call finds the agent as after a restart."""
 
-    def __init__(self, path):
-        super().__init__(path, require=demand())
+    def __init__(self, path, *, trusts=True):
+        super().__init__(path, require=demand(), trustResearchers=trusts)
         self._numbers = count()
 
     def propose(self, project=None, *, sent=None, **news):

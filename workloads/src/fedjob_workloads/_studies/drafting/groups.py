@@ -1,84 +1,24 @@
-"""Turn an expression in ``by``, such as ``age >= 50``, into a derived column.
+"""Let a draft take an expression in ``by``, such as ``age >= 50``."""
 
-In a manifest ``by`` is always a name, since a file may have a column called ``age>65``, and sites parse no text. Only a
-draft can tell the two apart, by looking at the columns.
-"""
-
-from collections.abc import Callable, Mapping
-from copy import deepcopy
+from collections.abc import Callable
 from dataclasses import replace
-from itertools import count
-from typing import Any
-
-from pydantic import TypeAdapter, ValidationError
 
 from fedjob._errors import UsageError
 from fedjob._manifest.request import TablesRequest
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.derived import resolved
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
-from fedjob_protocol._schemas.study_derived import Derived
+from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._schemas.study_groups import models_with_expression, named_groups
 from fedjob_protocol._schemas.study_plan import as_in_manifest
-from fedjob_protocol._tables.keys import name_key
 
 
 def may_compute_groups(request: TablesRequest) -> bool:
     """Return whether the manifest depends on which columns exist."""
-    return bool(_models_with_expression(as_in_manifest(request.study)))
+    return bool(models_with_expression(as_in_manifest(request.study)))
 
 
 def with_named_groups(request: TablesRequest, is_column: Callable[[str], bool]) -> tuple[TablesRequest, list[str]]:
     """Return the request with a name in each ``by``, and notes; raise `UsageError` for a faulty expression."""
-    study = deepcopy(as_in_manifest(request.study))
-    notes = []
-    for model in _models_with_expression(study):
-        text = model["by"]
-        try:
-            derived: Derived = TypeAdapter(Derived).validate_python(study.get("derived") or ())
-        except ValidationError:
-            break  # the check of the manifest words this error
-        if any(name_key(each.alias) == name_key(text) for each in derived) or is_column(text):
-            continue
-        model["by"] = _existing_name(text, derived) or _define(study, text, derived)
-        notes.append(f"{text} is not a column at every site, so it is computed, as the derived column {model['by']}")
-    return (replace(request, study=study) if notes else request), notes
-
-
-def _models_with_expression(study: dict[str, Any]) -> list[dict[str, Any]]:
-    further = study.get("models")
-    models = [study, *further] if isinstance(further, list) else [study]
-    return [model for model in models if isinstance(model, dict) and _forms_groups(model.get("by"))]
-
-
-def _forms_groups(text: object) -> bool:
-    """Return true for ``age >= 50``, and false for ``Arm (ITT)`` or ``treat-arm``."""
-    if not isinstance(text, str):
-        return False
     try:
-        tree = parse(text)
-    except FormulaError:
-        return False
-    return tree.is_call("I") or functions.unwrapped(tree).is_call(*functions.WITH_LEVELS, "ifelse")
-
-
-def _existing_name(text: str, derived: tuple[DerivedColumn, ...]) -> str | None:
-    try:
-        tree = resolved(parse(text), derived)
-        functions.check(tree)
+        study, notes = named_groups(request.study, is_column)
     except FormulaError as error:
-        raise UsageError(f"by: {error}") from None
-    key = functions.as_variable(tree).key
-    return next((each.alias for each in derived if each.key == key), None)
-
-
-def _define(study: dict[str, Any], text: str, derived: tuple[DerivedColumn, ...]) -> str:
-    """Add a derived column, which the report calls by its expression; return its name."""
-    taken = {name_key(each.alias) for each in derived}
-    names = (f"by_{number}" for number in count(1))
-    name = next(name for name in names if name_key(name) not in taken)
-    study["derived"] = [*(study.get("derived") or ()), {"name": name, "expression": text}]
-    labels = study.get("labels") or {}
-    if isinstance(labels, Mapping):
-        study["labels"] = {name: parse(text).text, **labels}
-    return name
+        raise UsageError(str(error)) from None
+    return (replace(request, study=study) if notes else request), notes

@@ -4,13 +4,14 @@ The agent asks after each poll of the hub, and so do the commands that list and 
 the policy, the confirmed keys, the stored approvals, and any refusal by the job's member. Nothing here reads a row or
 stores anything, so an answer before the approval cannot depend on a patient.
 
-A `JobRecord` has the hub's latest notice. A job of an approved project needs a researcher's signature in place of its
-own approval, and a standing approval covers the repetitions of a job.
+A `JobRecord` has the hub's latest notice. A listed analysis of an approved project needs a researcher's signature in
+place of its own approval, and a standing approval covers the repetitions of a job.
 """
 
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from fedjob_client._federation.approval.listed import listed_as
 from fedjob_client._federation.approval.protection import protection
 from fedjob_client._federation.approval.records import JobRecord, JobStore, Scope, confinement_of
 from fedjob_client._federation.approval.standing import AWAITS_MODEL, LESS_CONFINED, Coverage, coverage
@@ -27,6 +28,7 @@ from fedjob_client._policy.placement import pods_for
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import ClientError, RefusedError
+from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Verdict
@@ -35,6 +37,7 @@ from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._runtime.process import utc_now
 
 _AWAITS_CODE: Final = "the site has not received the code with the job's digest"
+UNLISTED: Final = "the analysis is not listed, so the steward has to approve it"
 AWAITS_HUB: Final = frozenset({_AWAITS_CODE, AWAITS_MODEL})
 """The reasons for which a job waits for the hub, and may never need a person."""
 
@@ -121,40 +124,41 @@ def _consent(store: JobStore, record: JobRecord, policy: SitePolicy, trust: KeyT
         return assessment
     if approval and by_person and confinement_of(assessment.mandate) >= approval.confinement:
         return assessment
-    if not needs_person(assessment.mandate, policy):
+    if not needs_person(store, record, assessment.mandate, policy):
         return assessment
     covered = coverage(store, record, assessment.mandate, utc_now())
     if standing := covered.approval:
         # A renewal with other columns does not change those of a running job.
         scope = approval if standing.has_counted(record) else standing.scope
         return replace(if_approved(store, record, policy, trust, scope), coverage=covered)
-    has_outdated_approval = record.approvals and not approval
-    if covered.reason:
-        reason = covered.reason
-    elif by_person:
-        reason = LESS_CONFINED
-    elif has_outdated_approval:
-        reason = "the analysis has changed since its approval"
-    elif record.expired:
-        reason = "the job has ended at this site before, and its approval with it"
-    elif assessment.mandate.analysis.code:
-        reason = "a person has to approve its code"
-    elif assessment.mandate.analysis.image:
-        reason = "a person has to approve its image"
-    elif assessment.mandate.project:
-        reason = "a person has to approve the exception"
-    else:
-        reason = ""
+    reason = covered.reason or _why_it_waits(record, assessment.mandate, policy)
     return replace(assessment, verdict=Verdict.AWAITING_APPROVAL, message=reason, coverage=covered)
 
 
-def needs_person(mandate: Mandate, policy: SitePolicy) -> bool:
-    """Return whether the policy alone cannot approve a job."""
+def _why_it_waits(record: JobRecord, mandate: Mandate, policy: SitePolicy) -> str:
+    approval = record.approval
+    reasons = {
+        LESS_CONFINED: approval and approval.by_person,
+        "the analysis has changed since its approval": record.approvals and not approval,
+        "the job has ended at this site before, and its approval with it": record.expired,
+        "a person has to approve its code": mandate.analysis.code,
+        "a person has to approve its image": mandate.analysis.image,
+        "a person has to approve the exception": record.asks_exception,
+        UNLISTED: mandate.project or policy.approval is ApprovalMode.POLICY,
+    }
+    return next((reason for reason, applies in reasons.items() if applies), "")
+
+
+def needs_person(store: JobStore, record: JobRecord, mandate: Mandate, policy: SitePolicy) -> bool:
+    """Return whether neither the policy nor a project can approve a job."""
     if mandate.analysis.code or mandate.analysis.image:
         return True
-    if mandate.project:
-        return mandate.project.is_exception
-    return policy.approval is not ApprovalMode.POLICY
+    is_always_asked = mandate.project.is_exception if mandate.project else policy.approval is not ApprovalMode.POLICY
+    if is_always_asked:
+        return True
+    if not is_analysis(mandate.config) or policy.trust_researchers:
+        return False
+    return listed_as(store, record, mandate, policy) is None
 
 
 def if_approved(

@@ -149,7 +149,12 @@ class Desk:
             return record
         analysis = record.notice.analysis
         approval = Approval(
-            analysis=analysis, columns=mandate.columns, at=utc_now(), by_person=False, standing=standing
+            analysis=analysis,
+            columns=mandate.columns,
+            at=utc_now(),
+            by_person=False,
+            standing=standing,
+            predates_lists=False,
         )
         record = record.with_approval(approval)
         self._store.write(record)

@@ -37,8 +37,8 @@ def objection(folder: AgentFolder, record: JobRecord, prospect: Assessment, poli
     if prospect.mandate is None:
         return prospect.message
     if prospect.mandate.project:
-        return "it belongs to a project, whose exceptions are granted one by one; leave out --until"
-    if not needs_person(prospect.mandate, policy):
+        return "it belongs to a project, in which one approval lists an analysis for good; leave out --until"
+    if not needs_person(JobStore(folder), record, prospect.mandate, policy):
         return "your policy approves such jobs without any limit; for a limit, first set approval=Ask"
     if prospect.verdict is Verdict.AWAITING_KEYS:
         return f"the keys of the sites are not confirmed; run `{folder.command('keys')}`"

@@ -87,6 +87,7 @@ def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Co
             bases=tuple(base.stated for base in policy.bases) or None,  # pretrained models, without their folders
             algorithms=(*policy.algorithms, *implied),
             approval=policy.approval or ApprovalMode.ASK,
+            trusts_researchers=policy.trust_researchers,
             accepts_code=policy.code == "Ask",
             requires_secure_aggregation=secure_rule is not None,
             allow=tuple(map(str, secure_rule.allow)) if secure_rule else (),

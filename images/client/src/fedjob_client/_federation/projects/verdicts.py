@@ -17,6 +17,7 @@ from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
+from fedjob_protocol._federation.entry_problems import entry_problems
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import MAX_RESEARCHERS, Project, ProjectDecision
 from fedjob_protocol._privacy.settings import MIN_PARTIES
@@ -68,6 +69,7 @@ def obstacle_to_approval(folder: AgentFolder, record: ProjectRecord, policy: Sit
         *_amendment_objections(record.approved, project),
         *_objections(folder, project, policy),
         *_held_out_objections(record.approved, project, policy),
+        *(f"analyses: {quote(each.name)}: {why}" for each in project.analyses for why in entry_problems(each, project)),
     ]
     return objections[0] if objections else None
 

@@ -1,17 +1,16 @@
 """Give an analysis the definitions of those derived columns of its project that it names."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from fedjob_protocol._federation.projects import Proposal
 from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import FormulaError
+from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
 from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._tables.keys import name_key
 
 
-def with_derived(study: Mapping[str, Any], project: Proposal) -> Mapping[str, Any]:
+def with_derived(study: Mapping[str, Any], definitions: Iterable[DerivedColumn]) -> Mapping[str, Any]:
     """Return a study's settings with these definitions. One of the study's own replaces the project's of that name."""
     own = as_in_manifest(study).get("derived") or []
     if not isinstance(own, list | tuple) or not all(isinstance(entry, Mapping) for entry in own):
@@ -19,7 +18,7 @@ def with_derived(study: Mapping[str, Any], project: Proposal) -> Mapping[str, An
     own_keys = {name_key(str(entry.get("name"))) for entry in own}
     used = set(_keys_in({name: value for name, value in study.items() if name not in ("labels", "units")}))
     added = []
-    for column in reversed(project.definitions):  # each comes after those that it uses
+    for column in reversed([*definitions]):  # each comes after those that it uses
         if name_key(column.alias) in used - own_keys:
             added.append({"name": column.alias, "expression": column.definition})
             used |= column.written.columns
