@@ -1,7 +1,6 @@
 """Take the README's picture of a job's page. Needs Chromium."""
 
 import argparse
-import os
 import re
 import shutil
 import subprocess
@@ -9,6 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 from typing import Final
+
+from playwright.sync_api import sync_playwright
 
 from bench import ROOT
 
@@ -30,14 +31,17 @@ def photograph(runs: list[str], folder: Path, picture: Path, size: str) -> None:
     chromium = shutil.which("chromium") or shutil.which("google-chrome")
     if chromium is None:
         sys.exit("Chromium is not on PATH")
-    options = ["--headless", "--no-first-run", "--disable-background-networking", "--hide-scrollbars"]
-    options += ["--no-sandbox"] if os.geteuid() == 0 else []
     with subprocess.Popen(
         [FEDJOB, "open", "--no-browser", *runs], cwd=folder, stdout=subprocess.PIPE, text=True
     ) as page:
         assert page.stdout is not None
         (url,) = re.findall(r"http\S+", page.stdout.readline())
         picture.parent.mkdir(exist_ok=True)
-        taken = [f"--screenshot={picture}", f"--window-size={size}", "--virtual-time-budget=3000", url]
-        subprocess.run([chromium, *options, *taken], check=True, stderr=subprocess.DEVNULL)
+        with sync_playwright() as driver, driver.chromium.launch(executable_path=chromium) as browser:
+            width, height = map(int, size.split(","))
+            tab = browser.new_page(viewport={"width": width, "height": height})
+            tab.goto(url)
+            tab.wait_for_selector("figure")
+            tab.wait_for_timeout(2000)  # a long run arrives in parts
+            tab.screenshot(path=picture)
         page.terminate()

@@ -126,6 +126,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
         resume=options.resume,
         events=options.events,
         mlflow=options.mlflow,
+        opens_page=options.opens_page,
         listen=options.listen,
         include=options.include,
         environment=options.security.environment(),
@@ -172,12 +173,7 @@ class _RunTerminal(Terminal):
         else:
             with file_errors(path):
                 folder.options_file.unlink(missing_ok=True)
-        url = folder.page_file.read_text(encoding="ascii")
-        say(f"page: {url}")
-        if self._options.opens_page:
-            from fedjob._cli.page import open_browser  # noqa: PLC0415 - only for a browser
-
-            open_browser(url)
+        say(f"page: {folder.page_file.read_text(encoding='ascii')}")
         with closing(Display(folder, has_bar=not has_server_app)) as display:  # the app's output would break the bar
             yield display.update
         job = folder.load()

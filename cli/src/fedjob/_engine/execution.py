@@ -7,7 +7,7 @@ The traits of a user's algorithm are found by importing it.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import count
@@ -216,11 +216,14 @@ def supervise(
 ) -> FederatedJob:
     """Call ``train`` with the page and the trackers beside it; ``suffix`` extends the run's name for these."""
     trackers = trackers_of(folder.load(), folder.path.name + suffix, plan.events, plan.mlflow)
-    with closing(PageServer([folder], stop=runner.stop)) as page:
+    with closing(PageServer([folder], stop=runner.stop)) as page, ExitStack() as at_end:
+        at_end.callback(page.audience.see_end)
         with file_errors(folder.path):
             folder.page_file.write_text(page.url, encoding="ascii")
             folder.continuation_file.write_text(observer().continuation(folder.path), encoding="utf-8")
         runner.begin(folder)
+        if plan.opens_page:
+            page.open_in_browser()
         with observer().training(folder.path) as on_change, closing(Tracking(folder, trackers)) as tracking:
             job = runner.drive(lambda: train(on_change))
             if obstacle(job.status, job.spec) or job.status.phase is Phase.COMPLETE:  # nothing is left to resume

@@ -28,6 +28,8 @@ class Plan:
     events: Path | None = None
     """Parent folder of TensorBoard event files."""
     mlflow: str | None = None
+    opens_page: bool = False
+    """If true, the page of the run is opened in the user's browser."""
     listen: tuple[str, int] | None = None
     """Address of the aggregator. Default: a free port of 127.0.0.1."""
     environment: Mapping[str, str]

@@ -23,6 +23,7 @@ from fedjob_operator._api.resolve import client_privacy, planned_rounds
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, client_name
+from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.learning import counted_updates, weighted_mean
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator._report.webpage import as_html
@@ -56,8 +57,10 @@ class JobPage:
         self._rounds = Rounds()
         self._lock = Lock()
 
-    def data(self, uid: str, since: int) -> dict[str, Any]:
+    def data(self, uid: str, since: int, *, has_ended: bool = False) -> dict[str, Any]:
         """Return the job, with its rounds from number ``since`` on, or with all if its id is not ``uid``.
+
+        With ``has_ended``, the caller knows that nothing runs the job, whatever its lock says.
 
         Raises:
             FedjobError: If the job cannot be read.
@@ -65,7 +68,8 @@ class JobPage:
         with self._lock:
             source = self._source
             problem = None
-            is_running = source.is_running()  # asked first: if the run has ended, the job below is its last version
+            # Asked first: if the run has ended, the job below is its last version.
+            is_running = not has_ended and source.is_running()
             job = source.load()
             if job.metadata.uid != self._uid:  # the job was deleted and created again
                 self._uid = job.metadata.uid
@@ -86,6 +90,7 @@ class JobPage:
             shown_clients = {row["client"] for row in clients}
             first_round = since if uid == self._uid else 0
             has_unread_rounds = status.rounds.committed >= len(self._rounds.rows)
+            result = resulting_model(job)
             return {
                 "name": job.metadata.name,
                 "uid": self._uid,
@@ -99,6 +104,7 @@ class JobPage:
                 "rounds": self._rounds.rows[first_round:],
                 "clients": clients,
                 "population": population(job, self._rounds.clients),
+                "result": {"round": result.round, "digest": result.digest} if result else None,
                 "hosts": hosts(job),
                 "privacy": privacy_line(job),
                 "hides_clients": client_privacy(job.spec) is not None,

@@ -300,12 +300,16 @@ def timeline(job: FederatedJob, failures: Iterable[LoggedFailure], events: Itera
             moments.append(Moment(at=row.committed_at, text=f"round {row.number} committed{metrics}"))
     moments += _recovery_moments(status)
     moments += _failure_moments(job, failures)
+    holder = "pod" if _is_on_cluster(job) else "process"
     for pod in status.ended_pods or ():
         title = program_title(job, pod.role, pod.index)
         text = f"pod {pod.ordinal} of {title} failed and was deleted: {pod.reason}: {pod.message}"
         moments.append(Moment(at=pod.ended_at, text=text, is_warning=True))
+    told = {(pod.role, pod.index, pod.ordinal) for pod in status.ended_pods or ()}
     for stop in status.stopped_pods or ():
-        text = f"{program_title(job, stop.role, stop.index)} lost its pod: {stop.reason}: {stop.message}"
+        if (stop.role, stop.index, stop.ordinal) in told:
+            continue
+        text = f"{program_title(job, stop.role, stop.index)} lost its {holder}: {stop.reason}: {stop.message}"
         text += f" ({stop_verdict(stop)})"
         moments.append(Moment(at=stop.stopped_at, text=text, is_warning=True))
     moments += [moment for event in events if (moment := _event_moment(event)) and not _repeats_stop(job, event)]

@@ -64,17 +64,18 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
         return []
     if use.busy is None:
         return [("busy", "unknown: not all clients report how long they train")] if use.unknown_rounds else []
-    share = f"{use.busy:.0%} of the {'workers' if has_hosts(job.spec) else 'clients'}' time went into training"
+    total = use.training_seconds + sum(wait.seconds for wait in use.waits)
+    busy = use.training_seconds / total if total else use.busy  # the status has it rounded
+    share = f"{busy:.0%} of the {'workers' if has_hosts(job.spec) else 'clients'}' time went into training"
     if use.unknown_rounds:
         share += f" in {use.rounds} of {use.rounds + use.unknown_rounds} rounds; unknown in the others"
     if not is_finished(job.status):
         share += f", up to round {job.status.rounds.committed}"
-    total = use.training_seconds + sum(wait.seconds for wait in use.waits)
     if not use.waits or not total:
         return [("busy", share)]
     longest = use.waits[0]
     words, remedy = _CAUSES.get(longest.cause, (longest.cause, ""))  # a newer operator may know more causes
-    advice = "" if round(use.busy, 2) >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
+    advice = "" if round(busy, 2) >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
     return [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
 
 

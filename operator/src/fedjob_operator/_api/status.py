@@ -139,7 +139,7 @@ class FederatedJobStatus(Answer):
     ended_pods: tuple[EndedPod, ...] | None = Field(default=None, max_length=MAX_ENDED_PODS)
     """Failed pods that are deleted to free their resources. They count like failed pods that are kept."""
     stopped_pods: tuple[StoppedPod, ...] | None = Field(default=None, max_length=MAX_STOPPED_PODS, exclude_if=is_absent)
-    """The last 5 pods that Kubernetes has stopped or refused, oldest first."""
+    """The last 5 pods that have failed, or that were stopped or refused, oldest first."""
     pod_tallies: tuple[PodTally, ...] | None = Field(default=None, max_length=MAX_CLIENTS + 8, exclude_if=is_absent)
     """Counts of failures for programs that have lost pods to the cluster, or have recovered from failures."""
     accepted_by: Text | None = None

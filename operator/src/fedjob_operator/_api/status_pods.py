@@ -62,7 +62,7 @@ class EndedPod(Answer):
 
 
 class StoppedPod(Answer):
-    """A pod that Kubernetes has stopped or refused."""
+    """A pod that has failed, or that was stopped or refused. In a run on one machine, it is a process."""
 
     role: Literal["aggregator", "client", "evaluator"]
     """Role of the pod."""

@@ -4,6 +4,8 @@ The template is ``templates/report.html``, or a workload's extension of it. This
 figures, and a few helpers. `fedjob report`, notebooks and the sites of a federation all get this page.
 """
 
+import math
+import re
 from base64 import b64encode
 from itertools import count
 from typing import Final
@@ -18,6 +20,8 @@ POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none';
 """The content security policy of the file."""
 SITES_ACROSS: Final = 5
 """The number of sites that fit across a printed page. With more, a table shows their range, and folds them away."""
+LEAST_SCALE: Final = 0.85
+"""A narrow screen shrinks a figure this far, which leaves its text 10 pixels high. Beyond that, the figure scrolls."""
 
 
 def as_html(report: Report) -> str:
@@ -32,6 +36,7 @@ def as_html(report: Report) -> str:
         across=SITES_ACROSS,
         span=_range_of_sites,
         data_url=_data_url,
+        least_width=_least_width,
         figures=figures(report),
         curve_names=curve_names(report),
         metric_titles=METRIC_TITLES,
@@ -46,6 +51,11 @@ def _metric_columns(metrics: Metrics) -> dict[str, str]:
     for name in sorted(shown):
         columns.setdefault(name, name)
     return columns
+
+
+def _least_width(svg: str) -> int:
+    width = re.match(r'<svg[^>]* width="(\d+)', svg)
+    return math.ceil(LEAST_SCALE * int(width[1])) if width else 0
 
 
 def _data_url(svg: str) -> str:

@@ -168,7 +168,7 @@ class LocalProtocolError(FedJobError):
 
 def quote(value: object) -> str:
     """Return a peer's value for a message, printable and short."""
-    text = ascii(value)
+    text = ascii(value.value if isinstance(value, StrEnum) else value)
     return text if len(text) <= MAX_QUOTED else text[: MAX_QUOTED - 3] + "..."
 
 

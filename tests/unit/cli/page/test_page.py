@@ -34,20 +34,23 @@ def test_rows_have_the_range_over_clients_and_clients_their_last_report():
     assert rounds.rows[2]["range"] == {"loss": (1, 3)}
 
 
-@pytest.fixture
-def page(tmp_path):
-    """Serve the page of a run with rounds 0 and 1."""
+def stored_run(folder, **spec):
+    """Write a run with rounds 0 and 1."""
     model = b"a model"
-    job = a_job().committed(1).build()
+    job = a_job().having(**spec).committed(1).build()
     status = job.status.model_copy(
         update={"model": job.status.model.model_copy(update={"path": "m", "digest": sha256_of(model)})}
     )
-    folder = tmp_path / "run"
     (folder / "aggregator" / "checkpoints").mkdir(parents=True)
     (folder / "job.json").write_text(json.dumps(dump(job.model_copy(update={"status": status}))))
-    lines = [record(number, 0).model_dump_json(by_alias=True) for number in (0, 1)]
+    lines = [record(number, 0, metrics={"accuracy": number / 2}).model_dump_json(by_alias=True) for number in (0, 1)]
     (folder / "aggregator" / "rounds.jsonl").write_text("\n".join(lines) + "\n")
-    server = PageServer([RunFolder(folder)])
+    return folder
+
+
+@pytest.fixture
+def page(tmp_path):
+    server = PageServer([RunFolder(stored_run(tmp_path / "run"))])
     yield server
     server.close()
 

@@ -119,3 +119,10 @@ def test_examples_in_another_order_are_not_paired():
     y = np.arange(200) % 2
     one, other = classifier(y, 1, 0), classifier(y[::-1], 1, 1)
     assert not any(each.difference_interval for each in compared_metrics(one, other, 1).values())
+
+
+def test_a_site_leaves_the_rounding_of_intervals_to_the_report():
+    y = np.arange(200) % 2
+    one, other = classifier(y, 1, 0), classifier(y, 0.3, 1)
+    expected = of_means(one.values("loss"), other.values("loss"))
+    assert compared_metrics(one, other, 1)["loss"].difference_interval == pytest.approx(expected.difference, rel=1e-12)

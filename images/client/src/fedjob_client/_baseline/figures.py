@@ -79,7 +79,7 @@ def compared_metrics(
     compared = {}
     for name in names[:MAX_COMPARED_METRICS]:
         intervals = _intervals(name, federated, alone, groups) if _are_paired(federated, alone) else Intervals()
-        first, second, difference = map(_rounded, intervals)
+        first, second, difference = intervals
         compared[name] = ComparedMetric(
             federated=federated.metrics[name],
             alone=alone.metrics[name],
@@ -151,13 +151,6 @@ def _has_auc(model: Evaluated) -> bool:
     pairs = np.searchsorted(negatives, positives, "left").sum() + np.searchsorted(negatives, positives, "right").sum()
     auc = pairs / max(2 * len(positives) * len(negatives), 1)
     return math.isclose(auc, model.metrics["auc"], abs_tol=1e-4)
-
-
-def _rounded(interval: Interval | None) -> Interval | None:
-    if interval is None:
-        return None
-    low, high = interval
-    return (float(f"{low:.5g}"), float(f"{high:.5g}"))
 
 
 def confusions(federated: Evaluated, alone: Evaluated, least: int, patients: Array | None = None) -> Confusions | None:

@@ -11,8 +11,10 @@ from fedjob_client._baseline.reading import MODELS, Comparison, figure_tables
 
 _HEAD: Final = (
     '<!doctype html><html lang="en"><meta charset="utf-8"><title>Did federating help?</title>'
+    '<meta name="viewport" content="width=device-width, initial-scale=1">'
     "<style>body{font:15px/1.5 Helvetica,Arial,sans-serif;max-width:52em;margin:2em auto;padding:0 1em}"
-    "table{border-collapse:collapse;margin:1.5em 0}caption{text-align:left;font-weight:bold;white-space:nowrap}"
+    "p{overflow-wrap:anywhere}svg{max-width:100%}"
+    "table{border-collapse:collapse;margin:1.5em 0}caption{text-align:left;font-weight:bold}"
     "th,td{padding:.2em 1em .2em 0;text-align:left;border-bottom:1px solid #ccd}</style>"
 )
 _STROKES: Final = ('stroke="#17497a"', 'stroke="#b4500f" stroke-dasharray="7 3"')

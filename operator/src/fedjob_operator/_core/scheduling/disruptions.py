@@ -71,6 +71,7 @@ def with_tallies(context: Context, step: Step) -> Step:
     has_fewer_clients = _has_fewer_clients(context)
     tallies = dict[PodSlot, Tally]()
     stops = list[StoppedPod]()
+    failures = list[StoppedPod]()
     held_slots = set[PodSlot]()
     for slot, state in context.pods.inventory.items():
         if state.is_external:
@@ -86,10 +87,15 @@ def with_tallies(context: Context, step: Step) -> Step:
             held_slots.add(slot)
         if cause and state.pod and context.platform.has_containers:
             stops.append(_stopped_pod(state.pod, cause))
+        elif state.pod and state.pod.exit and has_failed(state.pod) and state.pod.ordinal >= tally.ordinal:
+            failures.append(_stopped_pod(state.pod, state.pod.exit))
+        elif tally.disrupted_at and not state.tally.disrupted_at and _was_deleted_in_round(context, state):
+            stops.append(_deleted_pod(state, context.now))
     tallies = {slot: tally for slot, tally in tallies.items() if tally != NO_TALLY}
-    if tallies == read_tallies(context.status):
+    stopped_pods = _latest_stops(step.status, stops, failures)
+    if tallies == read_tallies(context.status) and stopped_pods == step.status.stopped_pods:
         return step
-    update = {"pod_tallies": tally_entries(tallies), "stopped_pods": _latest_stops(step.status, stops)}
+    update = {"pod_tallies": tally_entries(tallies), "stopped_pods": stopped_pods}
     actions = tuple(action for action in step.actions if not _replaces(action, held_slots))
     return replace(step, status=step.status.model_copy(update=update), actions=actions)
 
@@ -184,6 +190,13 @@ def _has_vanished(context: Context, state: SlotState) -> bool:
     return state.pod.phase is PodPhase.EXITED and began is not None and state.pod.since < began
 
 
+def _was_deleted_in_round(context: Context, state: SlotState) -> bool:
+    """Return whether a participant of the open round loses its pod, for which the cluster gives no cause."""
+    current = context.status.current_round
+    is_deleted = state.pod is None or (state.pod.phase is PodPhase.STOPPING and state.pod.exit is None)
+    return is_deleted and current is not None and not frozenset(current.selected).isdisjoint(state.clients)
+
+
 def _replaced(context: Context, state: SlotState) -> list[ReplacedClient]:
     return [entry for entry in context.status.clients.replaced if entry.index in state.clients]
 
@@ -227,6 +240,18 @@ def _stopped_pod(pod: PodView, cause: Cause) -> StoppedPod:
     )
 
 
+def _deleted_pod(state: SlotState, now: datetime) -> StoppedPod:
+    return StoppedPod(
+        role="client",
+        index=state.index,
+        ordinal=(state.pod or state.successor).ordinal,  # a deleted pod leaves its name to its successor
+        stopped_at=now,
+        reason=Reason.EVICTED.value,
+        message="the pod was deleted",
+        is_failure=False,
+    )
+
+
 def stop_verdict(stop: StoppedPod) -> str:
     """Say whether a stopped pod counts towards ``backoffLimit``."""
     return "counts as a failure" if stop.is_failure else "does not count as a failure"
@@ -237,6 +262,22 @@ def stop_message(stop: StoppedPod) -> str:
     return f"pod {stop.role}-{stop.index}-{stop.ordinal}: {stop.message} ({stop_verdict(stop)})"
 
 
-def _latest_stops(status: FederatedJobStatus, stops: list[StoppedPod]) -> tuple[StoppedPod, ...] | None:
-    all_stops = (*(status.stopped_pods or ()), *stops)
-    return all_stops[-MAX_STOPPED_PODS:] or None
+def _latest_stops(
+    status: FederatedJobStatus, stops: list[StoppedPod], failures: list[StoppedPod]
+) -> tuple[StoppedPod, ...] | None:
+    """Return the listed pods with the new ``stops``, and with those ``failures`` that are news.
+
+    No tally covers a plain failure, so it is offered in each pass while its pod exists. The order by time keeps one
+    that has left the list from coming back.
+    """
+    listed = list(status.stopped_pods or ())
+    known = {_identity(stop) for stop in listed}
+    if unlisted := [failure for failure in failures if _identity(failure) not in known]:
+        listed = sorted([*listed, *unlisted], key=_identity)
+    explained = {_identity(stop) for stop in stops}  # the kubelet's reason may follow a crash
+    listed = [stop for stop in listed if not (stop.is_failure and _identity(stop) in explained)]
+    return (*listed, *stops)[-MAX_STOPPED_PODS:] or None
+
+
+def _identity(stop: StoppedPod) -> tuple[datetime, str, int, int]:
+    return stop.stopped_at, stop.role, stop.index, stop.ordinal

@@ -352,3 +352,36 @@ def test_a_job_that_fails_promises_no_replacement():
     job, _ = settle(job, OTHERS.pod(as_pod(CRASHED, now=9000)), 9000)
     assert job.status.phase is Phase.FAILED
     assert "client 0: Crashed: exit code 1;" in job.status.message
+
+
+def test_a_crash_is_listed_once_and_still_told_when_its_successor_runs():
+    job, step = settle(one(), AGGREGATOR.pod(as_pod(CRASHED)))
+    assert created(step) == [1]
+    job, _ = settle(job, AGGREGATOR.pod(as_pod(CRASHED)).ready(0, ordinal=1), 5)
+    (incident,) = (moment.text for moment in timeline(job, (), ()) if moment.is_warning)
+    assert incident.startswith("client 0 lost its ")
+    assert [(stop.reason, stop.is_failure) for stop in job.status.stopped_pods] == [("Crashed", True)]
+
+
+def test_more_crashes_than_the_status_lists_do_not_keep_changing_it():
+    crashed = AGGREGATOR
+    for index in range(8):
+        crashed = crashed.pod(as_pod(CRASHED, index=index))
+    job, _ = settle(a_job().clients(8).committed(1), crashed)
+    assert [stop.index for stop in job.status.stopped_pods] == [3, 4, 5, 6, 7]
+    assert decided(job, crashed, platform=CLUSTER).status.stopped_pods == job.status.stopped_pods
+
+
+@pytest.mark.parametrize("is_gone", [True, False])
+def test_a_pod_that_someone_deletes_during_a_round_is_listed_once(is_gone):
+    around = AGGREGATOR.round(2)
+    job, _ = settle(one().in_round(2, 0), around.ready(0))
+    job, _ = settle(job, around if is_gone else around.pod(as_pod(deleted(documents.ready()))))
+    job, _ = settle(job, around, 1)
+    assert [(stop.message, stop.is_failure) for stop in job.status.stopped_pods] == [("the pod was deleted", False)]
+
+
+def test_a_late_reason_of_the_kubelet_replaces_the_crash():
+    job, _ = settle(one(), AGGREGATOR.pod(as_pod(CRASHED)))
+    job, _ = settle(job, AGGREGATOR.pod(as_pod(FULL)))
+    assert [stop.reason for stop in job.status.stopped_pods] == ["Evicted"]
