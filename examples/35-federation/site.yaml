@@ -35,8 +35,8 @@ spec:
       containers:
       - name: client
         image: fedjob.invalid/client-cuda:0.6.0     # without a GPU: client, and no limit below
-        # --yes consents to the columns of the drafted policy. Each job still needs your approval.
-        args: [join, /invitation/invitation, --data, patients=/data/patients.csv, --yes]
+        # The site joins once you have run: kubectl exec -it deployment/agent -- fedjob-client consent
+        args: [join, /invitation/invitation, --data, patients=/data/patients.csv, --await-consent]
         env:
         - {name: FEDJOB_STATE_DIR, value: /state/site}      # also for the commands of `kubectl exec`
         resources:

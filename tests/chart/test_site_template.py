@@ -67,6 +67,12 @@ def test_the_values_reach_the_agent(helm):
     assert (draft.code, draft.approval) == ("Ask", "Policy")
 
 
+@pytest.mark.parametrize("values", [{}, {"data": None, "policy": "data: {}"}])
+def test_a_site_joins_only_after_consent(helm, values):
+    arguments = arguments_of(render(helm, **SITE | values))
+    assert (arguments["await_consent"], "yes" in arguments) == (True, False)
+
+
 @pytest.mark.parametrize("seconds", [0, None])
 def test_a_pod_may_go_at_once_or_never(helm, seconds):
     assert settings_of(render(helm, **SITE, idleSeconds=seconds)).idle_seconds == seconds

@@ -70,6 +70,13 @@ def gpus_of(pod: Document) -> int:
     return sum(int(container["resources"].get("limits", {}).get(GPU, 0)) for container in pod["spec"]["containers"])
 
 
+def give_consent(kubectl: Kubectl) -> str:
+    """Agree to the terms of the agent in a namespace as soon as it has them, and return them."""
+    kubectl("rollout", "status", "deployment/agent")
+    wait_until(lambda: "waits for your consent" in kubectl("logs", "deployment/agent"), "the agent's terms")
+    return kubectl("exec", "deployment/agent", "--", "fedjob-client", "consent", "--yes")
+
+
 def existing_cluster(name: str, folder: Path) -> Cluster:
     """Return a running kind cluster, with its kubeconfig in a folder."""
     kubeconfig = folder / f"{name}.kubeconfig"

@@ -11,6 +11,7 @@ from tests.e2e.gpus import all_names, devices_of
 from tests.e2e.hubs import coordinate, free_node_port, node_address
 from tests.e2e.installation import OPERATOR_SELECTOR
 from tests.e2e.jobs import is_complete
+from tests.e2e.sites import give_consent
 from tests.support.certificates import make_certificate
 from tests.support.cluster.hubs import EXAMPLE, a_federation, example
 from tests.support.federations import (
@@ -139,3 +140,4 @@ def deploy_site(kubectl, image, folder, certificate):
     pod["containers"][0]["args"] += ["--server-ca", "/invitation/ca.pem"]
     for document in (*others, deployment):
         kubectl.apply(document)
+    give_consent(kubectl)

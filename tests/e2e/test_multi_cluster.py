@@ -14,7 +14,7 @@ from tests.e2e import pytorch
 from tests.e2e.hubs import coordinate, free_node_port, node_address
 from tests.e2e.installation import build_and_load, load
 from tests.e2e.jobs import JOB_SECONDS, fix_group, is_complete, uids_of
-from tests.e2e.sites import AGENT, TRAINING, existing_cluster, gpus_of, second_cluster, site_namespace
+from tests.e2e.sites import AGENT, TRAINING, existing_cluster, give_consent, gpus_of, second_cluster, site_namespace
 from tests.support.cluster import hubs
 from tests.support.federations import Agent, write_patients
 from tests.support.kubectl import RESOURCE, CommandError, command, committed
@@ -207,6 +207,9 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
         given = variables(PYTHONPATH="/opt/torch", SERVER=server, CALLER="script")
         values = chart_values(image, extraEnv=given)
         site.install(*from_example(home, name), values=values | {"claims": {"torch": {"mountPath": "/opt/torch"}}})
+        with pytest.raises(CommandError, match="has not joined"):
+            site.command("keys")
+        assert "data scans" in give_consent(site.kubectl)
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(install, ("north", "south"), (north, south)))
@@ -286,6 +289,7 @@ def test_a_deployment_moves_to_the_chart_and_then_runs_an_allowed_image(
     deployment["spec"]["template"]["spec"]["containers"][0]["image"] = image
     for document in (*others, deployment):
         north.kubectl.apply(document)
+    give_consent(north.kubectl)
     await_sites(kubectl, 1)
     fingerprint = north.code()
     north.command("confirm", fingerprint, "--without-secure-aggregation")

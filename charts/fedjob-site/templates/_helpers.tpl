@@ -144,7 +144,7 @@ securityContext:
 {{- if $hasInvitation -}}
 {{- $arguments = append $arguments "/invitation/invitation" -}}
 {{- end -}}
-{{- $arguments = concat $arguments (list "--yes" "--site" (ternary "/state/site/site.yaml" "/etc/fedjob/site.yaml" (empty $values.policy))) -}}
+{{- $arguments = concat $arguments (list "--await-consent" "--site" (ternary "/state/site/site.yaml" "/etc/fedjob/site.yaml" (empty $values.policy))) -}}
 {{- $draft := list -}}
 {{- range $name, $path := $values.data -}}
 {{- $draft = append $draft (printf "--data=%s=%s" $name $path) -}}
@@ -168,7 +168,7 @@ securityContext:
 {{- range first . -}}
 {{- if and (has "/state/site/site.yaml" $old) (not (has . $old)) -}}
 {{- $command := printf "kubectl --namespace %s exec deployment/agent -- fedjob-client set KEY=VALUE" $namespace -}}
-{{- fail (printf "the site has its policy already, so %s cannot change it; leave that value out, and run `%s`, or `offer` for a data set" . $command) -}}
+{{- fail (printf "the site has its policy already, so %s cannot change it; leave that value out, and run `%s`, or `offer` for a data set; before your consent, uninstall the chart instead" . $command) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -34,8 +34,8 @@ spec:
         - {{ toJson . }}
         {{- end }}
         resources: {{ default dict .Values.agent.resources | toJson }}
-        startupProbe:  # the site has joined, and so has its policy
-          exec: {command: [test, -e, /state/site/_federation/site.json]}
+        startupProbe:  # the site has joined, or its terms wait for consent
+          exec: {command: [test, -e, /state/site/_federation/site.json, -o, -e, /state/site/_federation/terms.json]}
           periodSeconds: 2
           timeoutSeconds: 10
           failureThreshold: 1800

@@ -10,7 +10,7 @@ import pytest
 from fedjob_protocol._federation import routes
 from tests.integration.agent.rig import POLICY, Hub, Site
 from tests.integration.members.test_member_proxy import proxy  # noqa: F401 - a fixture
-from tests.support.federations import MARKER, write_patients
+from tests.support.federations import CLIENT, MARKER, Daemon, write_patients
 from tests.support.tcp_ports import free_port
 
 
@@ -43,6 +43,26 @@ def test_only_a_random_number_leaves_before_consent(hub, tmp_path, monkeypatch):
     assert [column["name"] for column in offer["data"]["patients"]["columns"]] == ["age", "weight", "sex", "ill"]
     assert site.audit("catalogue")[0]["data"].keys() == {"patients"}
     assert MARKER not in json.dumps(offer)
+
+
+def test_a_join_without_a_terminal_can_wait_for_consent_to_the_terms_that_were_shown(hub, tmp_path):
+    site, file = Site(hub, "north", None), write_patients(tmp_path / "patients.csv", 1)
+    command = "join", hub.invite("north"), "--data", f"patients={file}", "--await-consent", "--state-dir", site.state
+    assert "nothing waits for consent" in site.run("consent", "--yes", code=1)
+    site.folder.path.mkdir(exist_ok=True)
+    (site.folder.path / "consent.json").write_text(json.dumps({"lines": ["other terms"], "question": "Join?"}))
+    site.agent = hub.enter_context(Daemon(tmp_path, CLIENT, *command))
+    site.logs("waits for your consent")
+    shown = site.run("consent", code=1)
+    assert all(word in shown for word in ("federation heart", "weight", "no terminal"))
+    assert {*hub.requests} == {routes.CHALLENGE_PATH}
+    assert not site.policy.exists()
+
+    assert "north is a site of the federation heart" in site.run("consent", "--yes")
+    assert "patients" in hub.ask("GET", routes.CATALOGUE_PATH)["sites"]["north"]["data"]
+    site.logs("is connected").kill()
+    site.agent = hub.enter_context(Daemon(site.state.parent, CLIENT, *command))
+    assert "waits for your consent" not in site.logs("is connected").log()
 
 
 def test_the_same_command_only_starts_and_other_options_are_refused(hub, tmp_path):

@@ -27,8 +27,8 @@ from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.manifest import decisions
-from fedjob_client._policy.policy import NO_SITE, SiteData, SitePolicy
-from fedjob_client._policy.policy_file import check_record_rules, read_rules, read_site
+from fedjob_client._policy.policy import NO_SITE, SitePolicy
+from fedjob_client._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
 from fedjob_client._program.mandated import with_mandate
@@ -86,7 +86,8 @@ class SiteOptions:
     """Options for the policy of a site."""
 
     file: Annotated[Path | None, Parameter(name="--site")] = None
-    """File with the policy of this site. [default: jobs may use built-in models and data]"""
+    """File with the policy of this site. [default: one job may train built-in models, or the sessions of one
+    server]"""
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False, allow_config=False)] = ()
     """Dataset that jobs may use; repeatable."""
     trainer: Annotated[tuple[str, ...], Parameter(metavar="MODULE:CLASS", show_default=False, allow_config=False)] = ()
@@ -102,10 +103,8 @@ class SiteOptions:
             site = read_rules(self.file)
         else:
             site = read_site(self.file)
-        named = {name: SiteData(path=path) for name, path in map(named_path, self.data)}
-        for name in named.keys() & site.data.keys():
-            _log.warning("--data %s replaces the entry of that name in %s, with all its settings", name, self.file)
-        site = site.model_copy(update={"data": {**site.data, **named}, "trainers": (*site.trainers, *self.trainer)})
+        site = with_named_data(site, dict(map(named_path, self.data)))
+        site = site.model_copy(update={"trainers": (*site.trainers, *self.trainer)})
         check_record_rules(site)
         for problem in filter(None, map(entry_problem, site.trainers)):
             _log.warning("trainers: %s", problem)

@@ -139,6 +139,8 @@ class Settings(ServerSettings):
         has_files = any(entry.path for entry in self.site.data.values())
         if has_files and self.state_dir is None and not allows_similar_rows:
             raise SettingsError("the site has to remember the rows that jobs use; name a folder with --state-dir")
+        if self.site.serves_one_job and self.state_dir is None:
+            raise SettingsError("the site has to remember the job that it joins; name a folder with --state-dir")
         for url in self.server_urls:
             is_remote = not _is_loopback(_host(url))
             if is_remote and url.startswith("http://") and not self.insecure:

@@ -1,6 +1,7 @@
 """Compare a job's *base*, the pretrained model that it names, with the entries of ``bases`` in a site's policy.
 
-An entry is ``NAME``, which allows any revision, or ``NAME@REVISION``. A site and its coordinator use the same rule.
+An entry is ``NAME@REVISION``, or ``NAME`` for the newest commit of the main branch, which a site compares with the
+job's by the digest of its files. A site and its coordinator use the same rule.
 """
 
 from collections.abc import Iterable

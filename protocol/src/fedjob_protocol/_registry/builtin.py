@@ -233,6 +233,8 @@ class CsvParameters(Message):
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
@@ -326,6 +328,8 @@ class FileFormat(Message):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""

@@ -240,7 +240,7 @@ def flagged(blank: SiteSummary, pooled: Sequence[PooledColumn], counts: Mapping[
         problem = "the data may not be read as they are meant"
         findings.warnings.append(f"{SOME_SITE}: {problem}; that site's log has the warning")
     if any(counts[f"unmatched/{bucket}"] == sites for bucket in range(BUCKETS)):
-        findings.warnings.append(_warnings.unmatched("a name", meant))
+        findings.errors.append(_warnings.unmatched("a name", meant))
     return findings
 
 

@@ -120,7 +120,8 @@ def _compare_inputs(findings: Findings, sites: Sequence[SurveyedSite], model: st
             findings.warnings += _column_warnings(sites, column)
             _judge_flags(findings, column, sites[0].summary, flags, are_apart=are_apart)
     findings.errors += _table_errors(sites)
-    findings.warnings += _table_warnings(sites, columns, model)
+    findings.errors += _unmatched_ignores(sites, columns)
+    findings.warnings += _table_warnings(sites, model)
     findings.notes += _warnings.per_unit(flags_by_column, design)
 
 
@@ -214,7 +215,7 @@ def _table_errors(sites: Sequence[SurveyedSite]) -> Iterator[str]:
     yield from (_warnings.unused_split(names, f"column {key!r}") for key, names in _sites_by_text(splits))
 
 
-def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite], model: str | None) -> Iterator[str]:
+def _table_warnings(sites: Sequence[SurveyedSite], model: str | None) -> Iterator[str]:
     if model_traits(model).is_regression:
         rows = sum(site.summary.rows for site in sites)
         gaps = {_name(column): sum(part.missing for part in column.values()) for column in filled_columns(sites)}
@@ -226,6 +227,10 @@ def _table_warnings(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]
     is_table = not sites[0].summary.design.data_set
     if grouped and ungrouped and is_table:
         yield _warnings.without_group(shortened(ungrouped, 5), shortened(grouped, 5))
+
+
+def _unmatched_ignores(sites: Sequence[SurveyedSite], columns: Mapping[str, BySite]) -> Iterator[str]:
+    """Find the names in ``ignore`` that no site has. The column that was meant would stay in the model."""
     ignored_but_absent = [set(site.summary.unmatched or ()) for site in sites]
     for key in sorted(set.intersection(*ignored_but_absent)):
         yield _warnings.unmatched(repr(key), [_name(columns[near]) for near in near_names(key, columns)])

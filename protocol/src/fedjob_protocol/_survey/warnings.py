@@ -109,8 +109,7 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     harm = "make the intervals too narrow" if design.has_formula else "be both trained on and held out"
     problem = f"{column} repeats, so patients seem to have several rows, which would {harm}"
     remedy = "name it in data.parameters.group (a site does that in its policy)"
-    if not design.data_set:
-        remedy += ", or if it identifies no patients, list it in both categorical and ignore"
+    remedy += ", or if it identifies no patients, set oneRowPerPatient to true"
     return f"{sites}: {problem}; {remedy}"
 
 

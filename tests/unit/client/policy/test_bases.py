@@ -39,10 +39,16 @@ def test_the_model_has_to_be_listed_too(tmp_path):
         permitted(ExampleMember(tmp_path, trainers=["builtin:text-classifier"]).site, tuning())
 
 
+@pytest.mark.parametrize("bases", [[BASE], [f"{BASE}@{COMMIT}", BASE]])
+def test_a_job_cannot_choose_a_revision_that_the_site_has_not_listed(tmp_path, bases):
+    assert loaded(tmp_path, bases, revision=OTHER, digest=DIGEST) == {"base": BASE, "digest": DIGEST}
+    with pytest.raises(RefusedError, match="the site loads the newest revision"):
+        loaded(tmp_path, bases, revision=OTHER)
+
+
 def test_a_listed_revision_is_the_only_one(tmp_path):
     pinned = [f"{BASE}@{COMMIT}"]
     assert loaded(tmp_path, pinned) == loaded(tmp_path, pinned, revision=COMMIT) == {"base": BASE, "revision": COMMIT}
-    assert loaded(tmp_path, [*pinned, BASE], revision=OTHER) == {"base": BASE, "revision": OTHER}
     with pytest.raises(RefusedError, match=f"^bases: '{BASE}@d"):
         loaded(tmp_path, pinned, revision=OTHER)
     with pytest.raises(SettingsError, match="revision"):

@@ -115,7 +115,7 @@ def test_a_column_that_contradicts_the_policy_is_refused(tmp_path, caplog, terms
 
 def test_a_stated_kind_decides_about_codes(tmp_path):
     offer = {"stage": {"kind": "Category"}, "family": {"kind": "Identifier"}, "ill": {}}
-    member = offering(tmp_path, offer, {"stage": AT % 3, "family": AT // 4})
+    member = offering(tmp_path, offer, {"stage": AT % 3, "family": AT % 40})
     for job in (study("ill ~ stage + cluster(family)"), training(label="ill")):
         assert member.join(job).trainer.site.train.table.columns["stage"].kind is Kind.CATEGORY
     assert "identifiers" in member.answer("ill ~ family")

@@ -28,6 +28,7 @@ from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, pati
 
 AT = np.arange(60)
 GROUP = {"group": "patient_id"}
+BY_ROW = {"oneRowPerPatient": True}
 SIMILAR = "statistics.allowSimilarRows: "
 TRAINERS = ["builtin:logistic", "builtin:linear", "builtin:cox"]
 
@@ -56,7 +57,7 @@ def test_rows_of_few_patients_are_no_group(tmp_path, formula, parameters):
         received=(AT % 2) ^ (AT < 3),
         side=np.where((AT % 4 == 0) | (AT == 1), "left", "right"),
     )
-    assert Member(tmp_path, columns).answer(formula, **parameters) == ACCEPTED
+    assert Member(tmp_path, columns, entry=BY_ROW).answer(formula, **parameters) == ACCEPTED
     assert "statistics." in Member(tmp_path, columns, entry=GROUP).answer(formula, **parameters)
 
 
@@ -69,7 +70,7 @@ def test_rows_of_few_patients_are_no_group(tmp_path, formula, parameters):
 )
 def test_rows_of_few_patients_are_not_described(tmp_path, job, figure):
     columns = visits(diet=np.where(AT == 7, "tube", "normal"))
-    assert not Member(tmp_path, columns).join(job).trainer.site.frame.consent.withheld
+    assert not Member(tmp_path, columns, entry=BY_ROW).join(job).trainer.site.frame.consent.withheld
     assert Member(tmp_path, columns, entry=GROUP).join(job).trainer.site.frame.consent.withholds(figure)
 
 
@@ -115,7 +116,7 @@ def test_the_survey_withholds_what_few_patients_have(tmp_path):
 
 
 def test_names_are_no_category_even_if_the_policy_names_no_patient(tmp_path):
-    member = Member(tmp_path, visits(each=12, who=names(60)), trainers=TRAINERS)
+    member = Member(tmp_path, visits(each=12, who=names(60)), entry=BY_ROW, trainers=TRAINERS)
     assert "Kim" not in member.join(training(label="ill")).trainer.summary(Question()).model_dump_json()
 
 
@@ -206,7 +207,7 @@ def test_many_new_rows_of_one_patient_are_a_small_difference(tmp_path):
 
 
 def test_an_entry_without_patients_is_compared_by_row(tmp_path):
-    assert answer_as("first", tmp_path, visits()) == ACCEPTED
+    assert answer_as("first", tmp_path, visits(), **BY_ROW) == ACCEPTED
     assert answer_as("first", tmp_path, visits(), slice(1, None), **GROUP).startswith(SIMILAR)
     assert answer_as("first", tmp_path, visits(), **GROUP) == ACCEPTED
 

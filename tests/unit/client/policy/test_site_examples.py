@@ -5,7 +5,7 @@ import pytest
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteData
 from fedjob_client._program.auditor import _accepted_subject
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._tables.summary import Question
 from tests.unit.client.policy.example_member import (
     LOADS,
@@ -188,3 +188,12 @@ def test_a_trainer_of_the_site_gets_the_data_set_only_under_the_same_rules(tmp_p
     assert answer.startswith("data: only the site may set maxPixels")
     write_pictures(tmp_path / "scans", {"blue": 1})
     assert member.answer(tuning(trainer=LOADS)).startswith(SMALL)
+
+
+def test_a_misspelt_ignore_of_texts_is_refused_with_the_nearest_name(tmp_path):
+    member = ExampleMember(tmp_path, data={"notes": NOTES | {"ignore": ["dairy", "only_elsewhere"]}})
+    with pytest.raises(ColumnError, match="lists 'dairy', which the file lacks; did you mean 'diary'") as raised:
+        member.join(tuning("notes"))
+    assert "diary" not in raised.value.public
+    member = ExampleMember(tmp_path, data={"notes": NOTES | {"ignore": ["diary", "only_elsewhere"]}})
+    assert member.answer(tuning("notes")) == ACCEPTED

@@ -17,7 +17,7 @@ def member(tmp_path_factory):
     columns["treated"] = (is_drug ^ (at < 3)) * 1
     columns["reweighed"] = columns["weight"] + (at < 4) * (1 + at)
     columns["patient_id"], columns["frail"] = at // 8, (at < 16) * 1
-    return Member(tmp_path_factory.mktemp("site"), columns)
+    return Member(tmp_path_factory.mktemp("site"), columns, entry={"oneRowPerPatient": True})
 
 
 @pytest.mark.costly

@@ -20,7 +20,6 @@ def columns():
     table["days"] = 1 + row
     table["frail"] = (row < 20) * 1
     table["end"] = np.where(table["smokes"], "death", np.where(table["ill"], "relapse", "alive"))
-    table["visitor"] = row // 2
     return table
 
 
@@ -38,7 +37,8 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
         "older": {"subset": "older"},
         "periods": {"formula": WITHIN_SITES, "effect": "arm", "periods": 80},
     }
-    member = Member(tmp_path, columns(), entry=entry, remembers=True)
+    visitors = {"visitor": np.arange(160) // 2} if entry else {}
+    member = Member(tmp_path, columns() | visitors, entry=entry, remembers=True)
     for _ in range(2):
         assert member.answer("ill ~ arm", by="arm", derived={"older": "age >= 50"}, models=models) == ACCEPTED
 

@@ -127,10 +127,10 @@ class TestEveryEntrance:
         tables[-1] |= {"ill": [0] * 5, "smoker": [1] * 5, "age": [63, 64, 64, 65, 66]}
         assert_warns(surveyed(tmp_path, tables, study, is_masked=is_masked))
 
-    def test_a_misspelt_name_to_ignore_gets_a_suggestion(self, tmp_path, study, is_masked):
+    def test_a_misspelt_name_to_ignore_is_refused_with_the_nearest(self, tmp_path, study, is_masked):
         tables = [patients(0), patients(1, extra=ROW)]
         survey = surveyed(tmp_path, tables, study, is_masked=is_masked, ignore=["smokr", "extra"])
-        assert_warns(survey, "no site has; did you mean 'smoker'")
+        assert_refuses(survey, "no site has; did you mean 'smoker'")
 
     def test_few_codes_get_a_note_unless_they_are_listed(self, tmp_path, study, is_masked):
         tables = [patients(at, ward=1 + ROW % 3) for at in range(2)]
@@ -187,6 +187,13 @@ def test_another_word_for_the_event_is_noticed(tmp_path, is_masked):
 def test_patients_may_repeat_if_the_model_allows_for_it(tmp_path, settings, is_refused):
     table = patients(0, patient_id=ROW // 3, begin=ROW % 3, until=ROW % 3 + 1, last=1 + (ROW % 6 == 2))
     assert_refuses(surveyed(tmp_path, [table], Study(**settings)), *["'patient_id' repeats"] * is_refused)
+
+
+@MASKS
+def test_a_repeating_column_may_be_declared_to_be_no_patient(tmp_path, is_masked):
+    tables = [patients(at, patient_id=ROW // 3) for at in range(3)]
+    assert_refuses(surveyed(tmp_path, tables, is_masked=is_masked), "oneRowPerPatient")
+    assert_refuses(surveyed(tmp_path, tables, is_masked=is_masked, oneRowPerPatient=True))
 
 
 @MASKS

@@ -56,6 +56,10 @@ class FineTuningPolicy(WorkloadPolicy):
             name, _ = split_base(entry)
             problem = f"the site has its own copy of {name}, which only a digest can verify"
             yield Objection(f"bases: {problem}; set model.parameters.digest, as fedjob init does")
+        elif _takes_newest(entry, terms) and model.parameters.get("revision") and not model.parameters.get("digest"):
+            problem = f"the site loads the newest revision of {entry}, which only a digest can compare with the job's"
+            remedy = "set model.parameters.digest, as fedjob init does, or list NAME@REVISION in the site's policy"
+            yield Objection(f"bases: {problem}; {remedy}")
 
     @override
     def site_model(self, job: ClientConfig, terms: SiteTerms) -> ModelConfig:
@@ -66,6 +70,8 @@ class FineTuningPolicy(WorkloadPolicy):
         _, revision = split_base(entry)
         if revision is not None:
             parameters["revision"] = revision
+        elif _takes_newest(entry, terms):
+            parameters.pop("revision", None)
         if folder := terms.bases[entry]:
             parameters["base"] = folder
         return job.model.model_copy(update={"parameters": parameters})
@@ -109,6 +115,15 @@ class FineTuningPolicy(WorkloadPolicy):
 def _matching_entry(model: ModelConfig, terms: SiteTerms) -> str | None:
     """Return the entry of the policy's ``bases`` that allows a model's base."""
     return matching_base(terms.bases, model.parameters.get("base"), model.parameters.get("revision"))
+
+
+def _takes_newest(entry: str, terms: SiteTerms) -> bool:
+    """Return whether an entry stands for the newest commit of the base's main branch.
+
+    A job must not choose another: anybody can add a commit to a model on the hub, by proposing a change.
+    """
+    _, revision = split_base(entry)
+    return revision is None and terms.bases[entry] is None
 
 
 def _local_copy(model: ModelConfig, terms: SiteTerms) -> str | None:

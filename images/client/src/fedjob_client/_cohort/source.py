@@ -43,7 +43,9 @@ class SourceTable:
         self._version = file_version(self._file)
         data = DataConfig(name=TABLE, path=str(self._file), parameters=source.parameters)
         self.settings = table_settings(data)
-        self.whole = read_whole(data, self.settings, source.offer, self.settings.group)
+        # A stored cohort has its patients already, and one of them may have to be removed whatever the file is like.
+        offer = source.offer.model_copy(update={"demands_group": False}) if stored else source.offer
+        self.whole = read_whole(data, self.settings, offer, self.settings.group)
         # A constant column may be the date of the export.
         varying = [key for key, codes in self.whole.cells.items() if (codes != codes[0]).any()]
         self.origin = CohortOrigin(

@@ -95,6 +95,8 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
 
 def _repeated_id(grid: Grid, form: FileFormat, label: int) -> str | None:
     """Return the name of a column that clearly identifies people, of whom some have several rows."""
+    if form.one_row_per_patient:
+        return None
     reader = Columns(grid, form, notes=[])
     for place in range(len(grid.columns)):
         codes = reader.patients(place) if place != label and means_person(grid, place) else None

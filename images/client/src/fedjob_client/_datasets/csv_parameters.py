@@ -38,6 +38,8 @@ class CsvParameters(Message):
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None

@@ -15,6 +15,7 @@ from pydantic import Field
 
 from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._datasets.reading.terms import ColumnTerms
+from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import DataConfig
@@ -86,22 +87,26 @@ class Offer(Message):
     """Fewest patients in a class or category."""
     has_custom_trainer: bool
     """True if the job runs a user's trainer, and not a built-in model."""
+    demands_group: bool = True
+    """True if a column that repeats like an id is refused. Under a budget for the rows, no refusal may tell of them."""
     strict: StrictTerms = StrictTerms()
     is_exception: bool = False
     """True if the steward has granted this job an exception from the rules of its project."""
     last_epoch: int | None = None
     """Set if the job gets its project's cohort without the rows that were added after this epoch."""
 
+    @property
+    def released(self) -> frozenset[str | int]:
+        """Keys or positions of the columns that may be used even if they look like identifiers, dates or free text."""
+        places = () if self.label_place is None else (self.label_place,)
+        return frozenset((*self.columns, *places))
+
     def limited(self, wanted: Wanted) -> Wanted:
         """Restrict the reader's options, so that a job can neither make a row the header, nor use an identifier."""
-        # A released column may be used even if it looks like identifiers, dates or free text.
-        released: set[str | int] = set(self.columns)
-        if self.label_place is not None:
-            released.add(self.label_place)
         wanted = replace(
             wanted,
             expected=wanted.expected & self.columns,  # only the site's names help to find the header
-            released=frozenset(released),
+            released=self.released,
             last_epoch=self.last_epoch,
         )
         return self.strict.limited(wanted)
@@ -135,3 +140,14 @@ def small_groups_rule(keys: Iterable[str], cell: int, unit: str) -> str:
     """
     problem = f"fewer than {cell} {unit} have some value of {shortened(sorted(keys), 5)}"
     return f"statistics.allowSmallGroups: {problem}, and the job could show these {unit}"
+
+
+def repeated_patients(column: str, data: str) -> ColumnError:
+    """Return the refusal of a site whose limits would count rows as patients. The server does not learn the column."""
+    entry = f"data.{data}" if data else "the data set"
+    remedy = (
+        f"in the site's policy (--site), name the patient's column as `group` of {entry}, or state "
+        "`oneRowPerPatient: true` there"
+    )
+    problem = "repeats like an id, so patients may have several rows, and each would count as another patient"
+    return ColumnError(f"group: column {column!r} {problem}; {remedy}", f"group: a column {problem}; {remedy}")

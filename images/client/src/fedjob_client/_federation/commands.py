@@ -8,8 +8,8 @@ import asyncio
 import os
 import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -29,7 +29,7 @@ _NOT_FROM_ENV: Final = Parameter(allow_config=False)
 
 def add_commands(app: App) -> None:
     """Add the commands to the client's command line."""
-    for command in (join, page, keys, confirm, forget, predict, export, compare, rotate, leave, service):
+    for command in (join, consent, page, keys, confirm, forget, predict, export, compare, rotate, leave, service):
         app.command(command, help_epilogue="")
 
 
@@ -39,6 +39,7 @@ def join(
     *,
     draft: DraftOptions = DraftOptions(),  # noqa: B008 - frozen
     yes: Annotated[bool, _NOT_FROM_ENV] = False,
+    await_consent: bool = False,
     no_start: Annotated[bool, _NOT_FROM_ENV] = False,
     where: FolderOptions = FolderOptions(),
     options: AgentOptions = AgentOptions(),  # noqa: B008
@@ -54,21 +55,27 @@ def join(
             key.
         draft: The new policy.
         yes: Give consent without being asked.
+        await_consent: Do not ask, but wait until a person runs `fedjob-client consent`, for example in a container.
         no_start: Join and exit, for example to run the agent as a service.
         where: The site's folder.
         options: The settings of the agent.
     """
     from filelock import Timeout
 
+    from fedjob_client._federation.awaited_consent import awaiting_consent
     from fedjob_client._federation.joining import join_federation
     from fedjob_client._federation.loop import run_agent
     from fedjob_client._federation.migration import migrate
     from fedjob_client._federation.page.running import serving_steward
 
+    def ask_here(_terms: Sequence[str], question: str) -> None:
+        require_consent(question, "--yes", is_given=yes)
+
     with _reporting(options.log_level):
         folder = where.find()
         migrate(folder)
-        has_used_invitation, published_offer = join_federation(folder, invitation, draft, options, has_consent=yes)
+        with awaiting_consent(folder) if await_consent and not yes else nullcontext(ask_here) as ask:
+            has_used_invitation, published_offer = join_federation(folder, invitation, draft, options, ask)
         if no_start:
             say(f"Start the agent with `{folder.command('join')}`, or see `{folder.command('service')}`.")
             return
@@ -79,6 +86,19 @@ def join(
             if not has_used_invitation:
                 raise SettingsError(f"an agent is already running for {folder.state_dir}; one is enough") from None
             say("The agent that is already running goes on with the new key.")
+
+
+def consent(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()) -> None:
+    """Show what a waiting `join --await-consent` would offer, and agree to it.
+
+    Args:
+        yes: Give consent without being asked.
+        where: The site's folder.
+    """
+    from fedjob_client._federation.awaited_consent import give_consent
+
+    with _reporting():
+        give_consent(where.find(), is_given=yes)
 
 
 def page(*, where: FolderOptions = FolderOptions()) -> None:

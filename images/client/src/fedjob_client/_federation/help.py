@@ -5,7 +5,11 @@ from typing import Final
 from cyclopts import App, Group
 
 TASKS: Final = (
-    ("Join a federation", "join north.invitation --data patients=patients.csv", ("join", "keys", "confirm", "service")),
+    (
+        "Join a federation",
+        "join north.invitation --data patients=patients.csv",
+        ("join", "consent", "keys", "confirm", "service"),
+    ),
     ("Decide on jobs and projects", "show study", ("jobs", "show", "approve", "reject", "page")),
     ("Control what this site allows", "set limits.jobs=2", ("set", "offer", "check", "ledger", "forget")),
     ("Use the results", "compare risk", ("predict", "compare", "export")),

@@ -9,12 +9,14 @@ missing policy is written.
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from pydantic import Field
 
+from fedjob_client._federation.awaited_consent import Ask
 from fedjob_client._federation.folder import AgentFolder, Enrolment, read_record, write_record
 from fedjob_client._federation.invitation import fingerprint, read_invitation
 from fedjob_client._federation.key_lists import fetch_keys
@@ -25,7 +27,7 @@ from fedjob_client._federation.offer.snapshot import OfferSnapshot, take_snapsho
 from fedjob_client._federation.options import AgentOptions, DraftOptions
 from fedjob_client._federation.own_key import OwnKey, identity_of, new_secret
 from fedjob_client._federation.policy_options import check_options, drafted
-from fedjob_client._federation.terminal import require_consent, say
+from fedjob_client._federation.terminal import say
 from fedjob_client._federation.transport import HubError, open_session, request, route_of
 from fedjob_client._federation.trust import KeyRecord
 from fedjob_client._policy.policy_file import read_site
@@ -60,7 +62,7 @@ class _Joining(Answer):
 
 
 def join_federation(
-    folder: AgentFolder, file: Path | None, draft: DraftOptions, options: AgentOptions, *, has_consent: bool
+    folder: AgentFolder, file: Path | None, draft: DraftOptions, options: AgentOptions, ask: Ask
 ) -> tuple[bool, OfferSnapshot | None]:
     """Join unless that is done; return whether an invitation was used, and the offer that was published."""
     invitation = read_invitation(file) if file else None
@@ -71,14 +73,14 @@ def join_federation(
         known = joining.enrolment if joining else read_record(folder.enrolment_file, Enrolment)
         used_invitations = known.invitations if known else ()
         if invitation and fingerprint(invitation) not in used_invitations:
-            joining = _begin(folder, invitation, joining, draft, options, has_consent=has_consent)
+            joining = _begin(folder, invitation, joining, draft, options, ask)
         elif joining:  # an earlier try was interrupted
-            enrolment = _with_options(folder, joining.enrolment, draft, options, has_consent=has_consent)
+            enrolment = _with_options(folder, joining.enrolment, draft, options, ask)
             joining = joining.model_copy(update={"enrolment": enrolment})
         else:  # the site has joined already
             check_membership(folder)
             OwnKey(folder).candidates()  # raises if the key is missing or damaged
-            _with_options(folder, folder.enrolment(), draft, options, has_consent=has_consent)
+            _with_options(folder, folder.enrolment(), draft, options, ask)
             folder.amend(**options.given())
             return False, None
         # The offer is made before joining, so that the catalogue is complete as soon as the last site has joined.
@@ -92,7 +94,7 @@ def join_federation(
 
 
 def _with_options(
-    folder: AgentFolder, known: Enrolment, draft: DraftOptions, options: AgentOptions, *, has_consent: bool
+    folder: AgentFolder, known: Enrolment, draft: DraftOptions, options: AgentOptions, ask: Ask
 ) -> Enrolment:
     """Check the options of a later start. Another policy than before needs consent."""
     enrolment = known.model_copy(update=options.given())
@@ -101,7 +103,7 @@ def _with_options(
     names_other_policy = file.resolve() != folder.policy_file_of(known).resolve()
     has_draft_options = draft != DraftOptions()
     if names_other_policy or (draft.data and not file.exists()):
-        _agree(folder, enrolment, draft, "Use this policy?", has_consent=has_consent)
+        _agree(folder, enrolment, draft, ask, "Use this policy?")
     elif has_draft_options:  # the existing policy has to agree with them
         check_options(draft, folder.policy(enrolment), file)
     return enrolment
@@ -113,8 +115,7 @@ def _begin(
     unfinished: _Joining | None,
     draft: DraftOptions,
     options: AgentOptions,
-    *,
-    has_consent: bool,
+    ask: Ask,
 ) -> _Joining:
     """Check an invitation and its hub, ask for consent, and choose the site's key. The hub learns nothing yet."""
     known = read_record(folder.enrolment_file, Enrolment)
@@ -129,14 +130,17 @@ def _begin(
     fields = {"hub": invitation.hub, "invitations": (*base.invitations, fingerprint(invitation)), "has_left": False}
     enrolment = asyncio.run(_verified(base.model_copy(update=fields | options.given())))
     hub = enrolment.hub
-    say(f"This invitation lets the site {enrolment.site} join the federation {hub.federation} at {hub.url}.")
+    preface = [f"This invitation lets the site {enrolment.site} join the federation {hub.federation} at {hub.url}."]
     if known:
-        say("The site has joined before. It gets a new key, so all sites have to confirm a new fingerprint.")
+        preface.append("The site has joined before. It gets a new key, so all sites have to confirm a new fingerprint.")
     elif invitation.has_joined_before:
-        say(LOST_FOLDER.format(site=enrolment.site, folder=folder.state_dir))
+        preface.append(LOST_FOLDER.format(site=enrolment.site, folder=folder.state_dir))
     if known and (known.hub.id, known.hub.key) != (hub.id, hub.key):
-        say("The hub has another key than before. Go on only if your coordinator has told you so, as by phone.")
-    _agree(folder, enrolment, draft, "Join on these terms?", has_consent=has_consent)
+        preface.append(
+            "The hub has another key than before. Go on only if your coordinator has told you so, as by phone."
+        )
+    _agree(folder, enrolment, draft, ask, "Join on these terms?", preface=preface)
+
     if unfinished:
         key = unfinished.key
     elif adopted:
@@ -171,8 +175,17 @@ async def _verified(enrolment: Enrolment) -> Enrolment:
         return verified
 
 
-def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, question: str, *, has_consent: bool) -> None:
+def _agree(
+    folder: AgentFolder,
+    enrolment: Enrolment,
+    draft: DraftOptions,
+    ask: Ask,
+    question: str,
+    *,
+    preface: Sequence[str] = (),
+) -> None:
     """Show what the policy offers, and ask; then store it if it is new."""
+    say(*preface)
     file = folder.policy_file_of(enrolment)
     drafted_text = None
     if file.exists():
@@ -187,8 +200,9 @@ def _agree(folder: AgentFolder, enrolment: Enrolment, draft: DraftOptions, quest
         drafted_text = new.text
         lines = new.consent
     verb = "is" if drafted_text is None else "will be"
-    say("", *lines, "", f"The policy {verb} in {file}. You can edit it at any time.")
-    require_consent(question, "--yes", is_given=has_consent)
+    terms = ["", *lines, "", f"The policy {verb} in {file}. You can edit it at any time."]
+    say(*terms)
+    ask([*preface, *terms], question)
     if drafted_text is not None:
         if file.exists() or file.is_symlink():
             raise SettingsError(f"{file} exists, and is never overwritten; check it, and run this command again")

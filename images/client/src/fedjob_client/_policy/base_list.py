@@ -22,7 +22,7 @@ class ListedBase(Message):
     name: str
     """As in ``model.parameters.base``."""
     revision: str | None = None
-    """The only commit that is allowed; ``None``: any."""
+    """The only commit that is allowed; ``None``: the newest of the main branch."""
     folder: str | None = None
     """The site's own copy, which replaces the download."""
 

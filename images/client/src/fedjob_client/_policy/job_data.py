@@ -175,6 +175,7 @@ def site_offer_terms(site: SitePolicy, name: str, wanted: ClientConfig | None = 
         label_place=label if type(label) is int else None,
         min_cell=_min_cell(site, name),
         has_custom_trainer=wanted is not None and wanted.trainer is not None,
+        demands_group=name not in site.require.record_privacy,
         strict=_strict_terms(site, name, by_site, by_job),
     )
 

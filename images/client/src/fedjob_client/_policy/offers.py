@@ -151,7 +151,7 @@ def merged_parameters(name: str, asked: Mapping[str, Any], own: Mapping[str, Any
 
 def check_csv_parameters(name: str, asked: Mapping[str, Any]) -> None:
     """Raise `RefusedError` if a job chooses the part of a file that ``csv`` reads."""
-    if chosen := sorted(asked.keys() & {"header", "sheet", "group"}):
+    if chosen := sorted(set(map(to_camel, asked)) & {"header", "sheet", "group", "oneRowPerPatient"}):
         raise reserved_error(chosen[0], name)
 
 

@@ -235,8 +235,8 @@ class SitePolicy(Message):
     """The models and code that jobs may run: ``builtin:logistic``, ``package.module:Class``, or a script with exactly
     its arguments, such as ``train.py --lr 0.1`` or ``torchrun --nproc-per-node 2 train.py``."""
     bases: ListedBases = ()
-    """The pretrained models that jobs may load. ``NAME`` allows any revision, even a commit that a stranger has only
-    proposed. ``NAME@REVISION`` allows one commit, written with all 40 digits. ``{NAME: FOLDER}`` uses the site's own
+    """The pretrained models that jobs may load. ``NAME`` allows only the files of the newest commit on the main
+    branch. ``NAME@REVISION`` allows one commit, written with all 40 digits. ``{NAME: FOLDER}`` uses the site's own
     copy, and the job must then state its ``digest``."""
     algorithms: _Algorithms = (PLAIN_UPDATES, "Newton", "FedNova", "Scaffold")
     """Names as in ``spec.strategy``. The defaults are spelled out, so that an upgrade allows no further analysis."""
@@ -275,6 +275,11 @@ class SitePolicy(Message):
             except ValueError as error:
                 raise ValueError(f"{entry.name!r}: {error}") from None
         return entries
+
+    @property
+    def serves_one_job(self) -> bool:
+        """True for a site without a policy file. A client without data or trainers of its own is no site."""
+        return not self.is_complete and bool(self.data or self.trainers)
 
     def shown(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """Return the metrics that the server may learn."""

@@ -9,7 +9,7 @@ Here a base is a pretrained model.
 
 import logging
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from copy import deepcopy
 from functools import lru_cache
 from itertools import product
@@ -221,6 +221,18 @@ def check_record_rules(site: SitePolicy) -> None:
                     f"require.recordPrivacy: {other} has a file of {name}, whose budget would not count its jobs; "
                     "offer the file under one name"
                 )
+
+
+def with_named_data(site: SitePolicy, paths: Mapping[str, str]) -> SitePolicy:
+    """Add the data sets of ``--data``; raise `SettingsError` if jobs could use one to escape the rules of an entry."""
+    named = {name: SiteData(path=path) for name, path in paths.items()}
+    for (name, added), (listed_name, listed) in product(named.items(), site.data.items()):
+        if name == listed_name or _share_files(added, listed):
+            raise SettingsError(
+                f"--data {name}: the policy has this name or file as data.{listed_name}, whose settings, such as offer "
+                "and ignore, would not apply; remove the option, and set the path in the policy"
+            )
+    return site.model_copy(update={"data": {**site.data, **named}})
 
 
 def _files(entry: SiteData) -> list[Path]:

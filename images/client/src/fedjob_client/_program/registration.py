@@ -213,6 +213,8 @@ class Membership:
             self._problem = None
             if answer.client != self._pulse_index:  # a server renumbers its members between training sessions
                 self._direct_pulse(answer.client)
+            if self._service.joined is not None:
+                self._service.joined.has_sessions = answer.status is not None
             received = tuple(request.id for request in taken)
             for request in taken:
                 task = asyncio.create_task(self._answer(request))

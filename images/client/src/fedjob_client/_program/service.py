@@ -29,6 +29,7 @@ from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._program.answers import described
 from fedjob_client._program.auditor import Auditor
 from fedjob_client._program.hosted import LoadedHost
+from fedjob_client._program.joined import JoinedJob
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._program.mandate_guard import MandateGuard
 from fedjob_client._program.pulse import Pulse
@@ -116,6 +117,8 @@ class Service:
             approved = mandate.analysis
         audit_file = member_folder / AUDIT_FILE if member_folder else None
         self._auditor = Auditor(audit_file, approved, mandate.project if mandate else None)
+        self.joined = JoinedJob(settings) if settings.site.serves_one_job and member_folder else None
+        """Refuses later jobs at a site without a policy file."""
         self._logged_refusal: tuple[str, str] | None = None
         self.transfer = Transfer(session, job_uid="none", roots=settings.server_urls, recorder=recorder)
         if self.is_outside:
@@ -246,6 +249,8 @@ class Service:
         if self._reporter is not None:
             self._reporter.begin_loading()
         try:
+            if self.joined is not None:
+                self.joined.check(config)
             check_job = self.guard.permitted if self.guard else permitted
             config = check_job(self.settings.site, config)
             if self.guard is None:  # in a federation, the agent has asked a person
@@ -299,6 +304,8 @@ class Service:
                 await asyncio.to_thread(self.guard.gate.judge_unscreened, loaded)
             # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
             await asyncio.to_thread(admit, loaded, may_create_ledger=True)
+            if self.joined is not None:
+                await asyncio.to_thread(self.joined.join, config)
         except ClientError as error:
             _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
             # The message may quote the client's files.

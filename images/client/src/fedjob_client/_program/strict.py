@@ -14,7 +14,7 @@ import numpy as np
 from fedjob_client._datasets.csv_table import _rows
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, offer_of
-from fedjob_client._datasets.reading.options import FileFormat
+from fedjob_client._datasets.reading.options import format_among
 from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
 from fedjob_client._policy.offers import CSV
 from fedjob_client._policy.policy import Allowance, SitePolicy
@@ -83,8 +83,8 @@ def guard_rows(
         split = dataset.train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
         check_examples(split, offer.min_cell, has_classes=has_classes)
+        file, row_sets = _used_examples(context.data, offer, split)
         if history:
-            file, row_sets = _used_examples(context.data, offer, split)
             history.use(file, row_sets)
 
 
@@ -108,7 +108,7 @@ def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeF
     if data.name != CSV:
         return of_examples(split), [RowSet(ANALYSED, np.arange(len(split)))]
     # Another job may read the same file as a table, so the history gets it in that form.
-    form = FileFormat(**{name: value for name, value in data.parameters.items() if name in FileFormat.model_fields})
+    form = format_among(data.parameters)
     file = read_whole(data, form, offer, cast("Cell | None", data.parameters.get("group")))
     all_rows = RowSet(ANALYSED, np.arange(file.rows))
     has_test_file = any(map(data.parameters.get, TEST_PATHS))

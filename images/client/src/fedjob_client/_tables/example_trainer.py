@@ -12,7 +12,7 @@ from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
 from fedjob_client._tables.example_table import ExampleTable
 from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.reading.selected_rows import Rows
@@ -22,6 +22,7 @@ from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
 from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._privacy.settings import DeclaredColumn, PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
@@ -113,12 +114,17 @@ class _ExampleGuard(TableGuard):
 
     @override
     def check_file(self, offer: Offer, terms: StrictTerms) -> None:
-        """Refuse a job that sets data parameters at a strict site, except for ``classes``.
+        """Refuse a job that sets data parameters at a site, except for ``classes``, and examples of unnamed patients.
 
         All jobs then use the same examples. If two differed by a few, a subtraction would show these.
         """
         if set_by_job := sorted(offer.chosen - {"classes"}):
             raise RefusedError(f"strict: only the site's policy may set {set_by_job[0]} of {terms.data}; remove it")
+        if not offer.demands_group:
+            return
+        for key, ids in self.source.site.train.table.identifiers.items():  # there are none with ``group``
+            if has_repeats(ids[ids >= 0]):
+                raise repeated_patients(key, terms.data)
 
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:

@@ -26,12 +26,13 @@ def patient_rows(site: SiteTable, train: Rows, test: Rows, limits: Disclosure) -
 
     If no patient is seen twice, the report keeps its threshold, and the result tells how much is known:
 
-    - 0: the parameter ``group`` names the table's column of the patient, so each patient is known to have one row.
-    - ``None``: nothing is claimed, since no such column is named, or the data are images or texts.
+    - 0: the parameter ``group`` or ``oneRowPerPatient`` of a table shows that each patient has one row.
+    - ``None``: nothing is claimed, since neither is set, or the data are images or texts.
     """
     if not has_repeats(train.patients) and not has_repeats(test.patients):
         is_images_or_texts = bool(site.design.data_set)
-        if is_images_or_texts or site.settings.group is None:
+        is_stated = site.settings.group is not None or site.settings.one_row_per_patient
+        if is_images_or_texts or not is_stated:
             return None
         return 0
     few_patients = max(limits.min_cell, MIN_CELL)  # the site's limit, but at least the default one

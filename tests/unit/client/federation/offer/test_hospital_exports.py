@@ -93,13 +93,19 @@ def test_a_draft_counts_patients_and_offers_nothing_personal(tmp_path):
     assert site.answer("pulse ~ pump").startswith(SMALL)
 
 
-def test_an_earlier_policy_works_with_warnings(tmp_path, caplog):
+def test_an_earlier_policy_draws_warnings_and_needs_its_patients(tmp_path, caplog):
     offer = {name: {"kind": "Number"} for name in ("chart", "zip_cd", "pulse")} | {"by": {"kind": "Category"}}
     member = Member(tmp_path, export(chart=IDS, **PERSONAL), entry={"offer": offer})
     assert len(site_offer(member.site, tmp_path / "state").data["patients"].columns) == 4
     assert "set it to 'chart'" in caplog.text
     assert "'zip_cd' is offered, but seems to have postcodes" in caplog.text
-    assert member.answer("pulse ~ chart + zip_cd + by") == ACCEPTED
+    assert member.answer("pulse ~ zip_cd + by").startswith("group: ")
+    assert (
+        Member(tmp_path, export(chart=IDS, **PERSONAL), entry={"offer": offer, "group": "chart"}).answer(
+            "pulse ~ zip_cd"
+        )
+        == ACCEPTED
+    )
 
 
 @pytest.mark.parametrize(

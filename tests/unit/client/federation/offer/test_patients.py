@@ -47,7 +47,7 @@ def test_the_owner_can_name_another_column_or_none(tmp_path):
     assert "nhs" not in Drafted(tmp_path, visits(nhs=AT * 17), "data.patients.group=nhs").columns
     site = Drafted(tmp_path, None, "data.patients.group=null")
     assert "group" not in entry_of(site)
-    assert "the limits count rows until data.patients.group" in site.consent
+    assert entry_of(site)["oneRowPerPatient"] is True
 
 
 def test_long_lists_and_personal_columns_are_offered_only_on_request(tmp_path):
@@ -127,11 +127,10 @@ def test_a_requested_list_is_published_without_a_group(tmp_path):
 
 @pytest.mark.costly
 @pytest.mark.parametrize("title", ["study_id", "id"])
-def test_a_vague_identifier_changes_no_kind(tmp_path, caplog, title):
+def test_a_vague_identifier_changes_no_kind(tmp_path, title):
     columns = without_ids(visits(240, 1, centre=np.resize(names(12), 240), **{title: np.arange(240) % 12}))
-    member = Member(tmp_path, columns, entry={"offer": {"centre": {"kind": "Category"}, "pulse": {}}})
-    assert member.answer("pulse ~ centre") == ACCEPTED
-    assert repr(title) in caplog.text
+    entry = {"offer": {"centre": {"kind": "Category"}, "pulse": {}}, "oneRowPerPatient": title == "id"}
+    assert Member(tmp_path, columns, entry=entry).answer("pulse ~ centre") == ACCEPTED
     assert entry_of(Drafted(tmp_path, None)).get("group") != "study_id"
 
 

@@ -125,9 +125,12 @@ def verified(settings: PretrainedParameters) -> PinnedBase:
     is_copy = settings.digest is not None and is_folder(settings.base)  # a site's own copy of a base on the hub
     pinned = pin(settings.base, None if is_copy else settings.revision)
     if settings.digest not in (None, pinned.digest):
+        remedy = "use the same files as the job's author, or correct the digest"
+        if pinned.revision is not None and settings.revision is None:
+            remedy += "; these are the newest, and a site allows others only by listing NAME@REVISION in bases"
         raise SettingsError(
             f"base {settings.base}: its files have the digest {pinned.digest}, but model.parameters.digest is "
-            f"{settings.digest}; use the same files as the job's author, or correct the digest"
+            f"{settings.digest}; {remedy}"
         )
     return pinned
 

@@ -125,6 +125,14 @@ class Records:
             key for key in self._all_keys if key not in self._ignored and (not offer or offer.strict.shows(key))
         ]
         """The keys of the columns that the job may use."""
+        self._check_ignored()
+
+    def _check_ignored(self) -> None:
+        """Refuse a misspelt name in ``ignore``. Without a similar column, it may be meant for another client's file."""
+        for key in sorted(self._ignored.difference(self._all_keys, self._sources.values())):
+            if self.has_names and (near := near_names(key, set(self.keys) - self._expected)):
+                problem = f"data.parameters.ignore lists {key!r}, which the file lacks; did you mean {near[0]!r}?"
+                raise ColumnError(f"{self.name}: {problem}", "ignore lists a column that its file lacks; correct it")
 
     def _read(self, source: Path | bytes, nested: Iterable[str]) -> Grid:
         if (lines := json_lines(source, self._settings.encoding)) is not None:

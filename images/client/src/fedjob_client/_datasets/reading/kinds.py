@@ -27,7 +27,7 @@ _MAYBE_IDENTIFIER: Final = re.compile(rf"{_THING}|no|nr|pid|idx|key|row ?names?|
 _PERSON: Final = "(pat|pt|patient|patienten|u?subj|subject|participant|person|proband|individual|respondent)"
 _NUMBERED: Final = " ?(id|identifier|no|nr|num|number|nummer|code|key)"
 _PATIENT: Final = re.compile(rf"id|mrn|ssn|pseudonym|(.* )?({_PERSON}|record){_NUMBERED}|id {_PERSON}")
-_MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|(seq|study|case|fall|id){_NUMBERED}")
+_MAYBE_PATIENT: Final = re.compile(rf"{_PERSON}|pid|chart|(seq|study|case|fall|chart|id){_NUMBERED}")
 _PATIENT_INDEX: Final = re.compile(rf"{_PERSON} ?(index|idx|u?uid|guid|ref|hash)|(.* )?mrn({_NUMBERED})?")
 """Further names of the patient's column. They decide no kind, since an index may also be a score."""
 _OCCASION: Final = re.compile(

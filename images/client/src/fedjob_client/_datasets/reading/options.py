@@ -11,9 +11,10 @@ is a way of reading: any columns of which only equality matters, such as ``ward`
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Literal, Self, TypeAlias
+from typing import Annotated, Any, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, field_validator, model_validator
+from pydantic.alias_generators import to_snake
 
 from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._datasets.reading.terms import ColumnTerms
@@ -94,6 +95,8 @@ class FileFormat(Message):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""
@@ -102,6 +105,13 @@ class FileFormat(Message):
     def valid_keys(self, key: str) -> frozenset[str]:
         """Return the keys of the values that are declared true in a column."""
         return frozenset(map(value_key, self.rule_of(key).valid))
+
+
+def format_among(parameters: Mapping[str, Any]) -> FileFormat:
+    """Return those of a data set's parameters that say how its file is read."""
+    return FileFormat(
+        **{name: value for name, value in parameters.items() if to_snake(name) in FileFormat.model_fields}
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

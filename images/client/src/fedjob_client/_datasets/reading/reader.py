@@ -9,7 +9,6 @@ pyarrow starts a thread when it is imported, so this module leaves that until af
 """
 
 import importlib
-import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -30,8 +29,6 @@ from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.reading.grid import Grid
-
-_log = logging.getLogger(__name__)
 
 
 def load_libraries() -> None:
@@ -86,6 +83,9 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
 
     identifiers = roles.identifier_codes(grid, settings)
     grid, patients, likely_group = _with_patients(grid, identifiers, settings, wanted, notes)
+    if settings.one_row_per_patient:
+        identifiers = {}
+        likely_group = None
     grid = with_names_as_identifiers(grid, places.values(), settings, wanted)
     grid = _as_offered(grid, places, settings, wanted)
 
@@ -175,8 +175,6 @@ def _with_patients(
     group_has_repeats = grid.patients is not None
     if group_has_repeats or likely is None or not roles.is_repeated(identifiers[likely]):
         return grid, patients, None
-    if has_policy:
-        _log.warning("by column %r, patients seem to have several rows; if so, name it as group", grid.name(likely))
     if has_policy and roles.means_person(grid, likely):
         # Counted by row, names that repeat would pass for a category, whose values leave the site.
         grid = roles.by_patient(grid, roles.patient_keys(grid, likely, settings, notes=[]))

@@ -22,7 +22,7 @@ from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.kinds import _NUMBERED, _PATIENT_INDEX, _PERSON, _words
 from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_client._datasets.reading.terms import MAX_LISTED
-from fedjob_client._datasets.reading.unnamed_ids import NEARLY_ALL, unnamed_id
+from fedjob_client._datasets.reading.unnamed_ids import NEARLY_ALL, possible_id, unnamed_id
 from fedjob_client._datasets.split_column import Side, is_split_column, side_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
@@ -157,6 +157,41 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
     # There are fewer patients than stays or samples, so the id with the fewest values wins.
     candidates = person_ids or repeating_ids
     return min(candidates, key=lambda place: _distinct_count(identifiers[place]), default=None)
+
+
+def suspected_group(
+    grid: Grid, form: FileFormat, declared: Collection[str | int], categories: Collection[str], *, has_group: bool
+) -> int | None:
+    """Return the position of the column that a site should name as ``group``, if there is one.
+
+    Args:
+        grid: The cells, with the patients by the site's present ``group``.
+        form: The site's parameters.
+        declared: The keys or positions of the columns that the policy names as ordinary ones.
+        categories: The keys of the columns that it offers as categories. The form of ids does not count against them.
+        has_group: True if the policy names a column. Another is then suspected only if it shows more repeats.
+    """
+    if form.one_row_per_patient or grid.patients is not None:
+        return None
+    identifiers = identifier_codes(grid, form)
+    likely = likely_group(grid, identifiers, declared)
+    if has_group:
+        return likely if likely is not None and is_repeated(identifiers[likely]) else None
+    if likely is not None:
+        return likely
+    settled = {*declared, *categories}
+    keys = (name_key(grid.name(place)) for place in range(len(grid.columns)))
+    return possible_id(grid, form, {place for place, key in enumerate(keys) if key in settled or place in settled})
+
+
+def repeated_id(
+    grid: Grid, form: FileFormat, patients: Array | None, declared: Collection[str | int], categories: Collection[str]
+) -> int | None:
+    """Return the `suspected_group` if two rows share one of its values. ``patients`` are those by ``group``."""
+    if patients is not None:
+        grid = by_patient(grid, patients)
+    place = suspected_group(grid, form, declared, categories, has_group=patients is not None)
+    return place if place is not None and is_repeated(Columns(grid, form, notes=[]).groups(place)) else None
 
 
 def means_person(grid: Grid, place: int) -> bool:

@@ -5,6 +5,8 @@ notice repeated visits. One column *fixes* another if rows with the same code ne
 
 Hospitals and diagnoses also have codes that fix other columns. A short code therefore counts only if it fixes a
 *trait*: something that belongs to a person, such as the sex.
+
+Without such evidence, a column may still have the mere form of ids. A site has to say whether it names patients.
 """
 
 import re
@@ -19,7 +21,7 @@ import numpy as np
 from fedjob_client._datasets.reading.columns import Columns
 from fedjob_client._datasets.reading.grid import Grid, distinct
 from fedjob_client._datasets.reading.keys import GAPS
-from fedjob_client._datasets.reading.kinds import _DATE, _DATED, _words
+from fedjob_client._datasets.reading.kinds import _DATE, _DATED, _OCCASION, _words
 from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_client._datasets.reading.personal import _BIRTH, _CONTACT, _NAME, are_compact_dates
 from fedjob_client._datasets.reading.terms import MAX_LISTED
@@ -42,6 +44,12 @@ _USUAL_ROWS: Final = 20
 _CODE: Final = re.compile(r"(?=.*[0-9])\w[\w/-]{0,63}|[0-9]{3}[0-9 ]{1,20}")
 _TRAIT: Final = re.compile(r"(.* )?(sex|gender|geschlecht)( cd| code)?|height( cm| m| in)?")
 _MEASURE: Final = re.compile(r"(.* )?(age|year|days?|time|weight|income|salary|costs?)( .*)?")
+_CLASSIFICATION: Final = re.compile(
+    r"(.* )?(diag\w*|dx|icd|atc|drg|ops|cpt|loinc|snomed|procedure|drug|ward|unit|site|cent(er|re)|hospital|clinic"
+    r"|region|class|label|target|type)\d*( (code|cd|\d+))*"
+)
+_TWO_NUMBERS: Final = re.compile(r"\d{1,3}[-/]\d{1,3}")
+"""A range or a blood pressure."""
 _SEXES: Final = ({"f", "m"}, {"w", "m"}, {"female", "male"})
 
 
@@ -67,6 +75,51 @@ def unnamed_id(grid: Grid, form: FileFormat) -> int | None:
     fewest = min(groups[place].max() for place in ids)
     coarsest = [place for place in ids if NEARLY_ALL * groups[place].max() <= fewest]
     return max(coarsest, key=lambda place: groups[place].max())
+
+
+def possible_id(grid: Grid, form: FileFormat, settled: Collection[int]) -> int | None:
+    """Return the position of a column with the form of ids that repeat, apart from those at the ``settled`` positions.
+
+    Its many values are codes with letters, long numbers of one length, or whole numbers whose rows are neighbours.
+    """
+    reader = Columns(grid, form, notes=[])
+    value_counts = {}
+    for place in range(len(grid.columns)):
+        if place in settled or grid.facts_of(place).has_uncalculated or not _has_codes(grid, place):
+            continue
+        ids = reader.groups(place)
+        filled = ids[ids >= 0]
+        count = int(ids.max()) + 1
+        has_few_rows_each = MAX_LISTED < count < len(filled) <= _USUAL_ROWS * count
+        if has_few_rows_each and len(filled) >= NEARLY_ALL * len(ids) and _repeat_like_ids(grid, place, filled):
+            value_counts[place] = count
+    # There are fewer patients than stays or samples.
+    return min(value_counts, key=value_counts.__getitem__, default=None)
+
+
+def _has_codes(grid: Grid, place: int) -> bool:
+    """Return whether a column begins with several codes or whole numbers, and its name gives them no other meaning."""
+    words = _words(grid.name(place))
+    if any(pattern.fullmatch(words) for pattern in (_MEASURE, _TRAIT, _CONTACT, _DATED, _OCCASION, _CLASSIFICATION)):
+        return False
+    return bool(_code_length(grid, place)) and not all(map(_TWO_NUMBERS.fullmatch, _texts(grid, place, _FIRST_ROWS)))
+
+
+def _repeat_like_ids(grid: Grid, place: int, ids: Array) -> bool:
+    """Tell ids from whole measurements, which repeat too. ``ids`` numbers the values of the filled cells."""
+    texts = _texts(grid, place, _SAMPLE_ROWS)
+    numbers = [text for text in texts if text.isdecimal()]
+    if 2 * len(numbers) < len(texts):
+        return sum(bool(_CODE.fullmatch(text)) for text in texts) >= NEARLY_ALL * len(texts)
+    repeated_values = int(np.count_nonzero(np.bincount(ids) > 1))
+    if repeated_values < _MIN_REPEATS:  # chance, or one common value such as 0
+        return False
+    repeats = len(ids) - int(ids.max()) - 1
+    if np.count_nonzero(ids[1:] == ids[:-1]) >= NEARLY_ALL * repeats:
+        return True
+    are_long = len({len(text) for text in numbers}) == 1 and len(numbers[0]) >= _LONG_ID
+    are_rounded = 2 * sum(text.endswith("0") for text in numbers) > len(numbers)
+    return are_long and not are_rounded and not are_compact_dates(np.array([float(text) for text in numbers]))
 
 
 def _texts(grid: Grid, place: int, rows: int) -> set[str]:

@@ -51,7 +51,8 @@ _TEMPLATE: Final = f"""\
 # With secureAggregation, the coordinator learns only totals over the sites whose keys you have confirmed.
 require: {{}}
 
-# `group` names the column of the patient, so that every limit counts patients. Without it, each row counts as one.
+# `group` names the column of the patient, so that every limit counts patients. Without it, each row counts as one,
+# and a column that repeats like an id makes the site refuse jobs, unless the entry has `oneRowPerPatient: true`.
 # Columns that are not in `offer` do not exist for jobs. The draft leaves out identifiers, dates and text.
 # The coordinator sees the name, kind, unit and categories of each column, and your file has to fit them.
 # `allowRare` accepts further values that fewer than minCell patients have, without naming them.
@@ -293,7 +294,11 @@ def _proposals(policy: SitePolicy, profiles: Mapping[str, FileProfile], declined
         proposals += _roles(policy, name, profile)
         proposals += _requested(policy, name, profile)
     declined_paths = {change.path for change in declined}
-    return [change for change in proposals if change.path not in declined_paths]
+    accepted = [change for change in proposals if change.path not in declined_paths]
+    for name, profile in profiles.items():
+        if ("data", name, "group") in declined_paths and profile.patients is not None:  # the guess was wrong
+            accepted.append(Change(("data", name, "oneRowPerPatient"), value=True))
+    return accepted
 
 
 def _roles(policy: SitePolicy, name: str, profile: FileProfile) -> Iterable[Change]:

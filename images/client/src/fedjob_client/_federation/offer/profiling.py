@@ -30,7 +30,7 @@ from fedjob_client._datasets.reading.keys import folded, key_among, name_key, va
 from fedjob_client._datasets.reading.limits import check_limit
 from fedjob_client._datasets.reading.margins import _UNIT
 from fedjob_client._datasets.reading.offered import as_stated, contradiction, value_counts, with_terms
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
+from fedjob_client._datasets.reading.options import FileFormat, Wanted, format_among
 from fedjob_client._datasets.reading.personal import (
     MAX_CODES,
     has_id_form,
@@ -98,13 +98,13 @@ def _file(query: FileQuery) -> FileProfile:
 def _csv(query: FileQuery) -> FileProfile:
     """Look only for repeated patients. The site's own trainer may read a file that this reader cannot."""
     parameters = query.parameters
-    form = FileFormat(**{name: value for name, value in parameters.items() if name in FileFormat.model_fields})
+    form = format_among(parameters)
     wanted = Wanted(only=frozenset(), allows_short_rows=True).with_roles(parameters.get("group"))
     named_columns = [parameters.get("label"), *(parameters.get("features") or ())]
     declared = {name_key(name) for name in named_columns if name is not None}
     try:
         grid = read_grid(Path(local_copy(query.path)), form, wanted, notes=[])
-        grid, likely = _with_patients(grid, form, wanted, declared, notes=[])
+        grid, likely = _with_patients(grid, form, wanted, declared, categories=(), notes=[])
     except ClientError:
         return FileProfile()
     if grid.patients is None:  # no patient has several rows
@@ -194,7 +194,8 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
         remedy = "list some in data.parameters.offer, or set data.parameters.name to csv"
         check_limit(len(raw.columns) - len(wanted.ignored), MAX_COLUMNS, "columns", remedy)
     grid = recoded(raw, settings, wanted, notes=[])
-    grid, likely_group = _with_patients(grid, settings, wanted, declared, notes)
+    categories = {key for key, stated in terms.items() if stated.kind is Kind.CATEGORY}
+    grid, likely_group = _with_patients(grid, settings, wanted, declared, categories=categories, notes=notes)
     keys = _keys(grid)
     identifiers = {key for key, stated in terms.items() if stated.kind is Kind.IDENTIFIER}
     grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
@@ -219,7 +220,7 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
 
     patients = grid.patients
     numeric_ids = [key for key, column in columns.items() if column.is_numeric_id]
-    if patients is None and numeric_ids:
+    if patients is None and numeric_ids and not settings.one_row_per_patient:
         likely_group = keys.index(numeric_ids[0])
         patients = roles.patient_keys(grid, likely_group, settings, notes=[])
 
@@ -264,19 +265,21 @@ def _keys(grid: Grid) -> list[str]:
 
 
 def _with_patients(
-    grid: Grid, settings: FileFormat, wanted: Wanted, declared: Collection[str], notes: list[str]
+    grid: Grid,
+    settings: FileFormat,
+    wanted: Wanted,
+    declared: Collection[str],
+    *,
+    categories: Collection[str],
+    notes: list[str],
 ) -> tuple[Grid, int | None]:
     """Return the grid with the policy's patients, or else the likely ones, and the position of a guessed column."""
     if wanted.group is not None:
         place = roles.place_of(grid, wanted.group, "group")
         patients = roles.patient_keys(grid, place, settings, notes)
         grid = roles.by_patient(grid.changed(place, kind=Kind.IDENTIFIER), patients)
-    identifiers = roles.identifier_codes(grid, settings)
-    likely = roles.likely_group(grid, identifiers, declared)
-    group_has_repeats = grid.patients is not None
-    if group_has_repeats or likely is None:
-        return grid, None
-    if wanted.group is not None and not roles.is_repeated(identifiers[likely]):
+    likely = roles.suspected_group(grid, settings, declared, categories, has_group=wanted.group is not None)
+    if likely is None:
         return grid, None
     patients = roles.patient_keys(grid, likely, settings, notes=[])
     if roles.means_person(grid, likely):

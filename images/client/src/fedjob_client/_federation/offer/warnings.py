@@ -79,7 +79,7 @@ class DataWarnings:
         in_file = {name: profile.columns[name_key(name)] for name in offer if name_key(name) in profile.columns}
         for name in offer:
             yield from self._column(name, offer[name], in_file.get(name))
-        # Jobs count rows until the policy names the patient. Counts by a guessed column would not foretell refusals.
+        # Counts by a guessed column would not foretell refusals.
         counts_guessed_patients = profile.patients is not None and profile.likely_group is not None
         if not counts_guessed_patients:
             yield from self._small_groups(profile, in_file)

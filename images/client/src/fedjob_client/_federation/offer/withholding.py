@@ -25,8 +25,8 @@ def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Ite
     entry = dotted_key("data", name)
     has_repeated_patients = profile.patients is not None
     if has_repeated_patients and profile.likely_group is not None:
-        problem = f"patients seem to have several rows, and the limits count rows until {entry}.group names them"
-        yield f"{problem}; set it to {profile.likely_group!r}"
+        problem = f"patients seem to have several rows, and jobs may be refused until {entry}.group names them"
+        yield f"{problem}; set it to {profile.likely_group!r}, or if they have not, {entry}.oneRowPerPatient to true"
     if has_repeated_patients and name in policy.require.record_privacy:
         yield "require.recordPrivacy protects single rows, but patients have several; keep one row of each"
     for column_name, offered in policy.data[name].offer.items():

@@ -16,7 +16,7 @@ from xxhash import xxh3_64_intdigest
 
 from fedjob_client._datasets.cohort_state import COHORT_FILE
 from fedjob_client._datasets.database_urls import untyped_twin
-from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
 from fedjob_client._datasets.reading.frozen import Cohort, load_cohort
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.options import Cell, FileFormat, Wanted
@@ -85,14 +85,18 @@ class WholeFile:
 
 
 def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | None) -> WholeFile:
-    """Read a local file of ``table`` or ``csv``, whose column ``group`` names the patient; raise `DataError`."""
+    """Read a local file of ``table`` or ``csv``, whose column ``group`` names the patient.
+
+    Raises:
+        DataError: It cannot be read, or patients may have several rows that ``group`` does not tie together.
+    """
     if path_of(data).name == COHORT_FILE:
         cohort = load_cohort(path_of(data).parent).until(offer.last_epoch)
         return of_cohort(cohort, offer.strict.withheld)
     from fedjob_client._datasets.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_client._datasets.reading.formats import read_grid  # noqa: PLC0415
     from fedjob_client._datasets.reading.recoding import recoded  # noqa: PLC0415
-    from fedjob_client._datasets.reading.roles import patient_keys, place_of  # noqa: PLC0415
+    from fedjob_client._datasets.reading.roles import patient_keys, place_of, repeated_id  # noqa: PLC0415
 
     header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
     # Ask for no column yet, so that one which cannot be read is no error.
@@ -105,6 +109,10 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
         if wanted.group is not None:
             group_position = place_of(renamed, wanted.group, "group", is_secret=True)
             patients = patient_keys(renamed, group_position, form, notes=[])
+    if offer.demands_group:
+        place = repeated_id(renamed, form, patients, offer.released, offer.strict.categorical)
+        if place is not None:
+            raise repeated_patients(renamed.name(place), offer.strict.data)
     keys_in_file = tuple(name_key(grid.name(position)) for position in range(len(grid.columns)))
     keys = tuple(name_key(renamed.name(position)) for position in range(len(renamed.columns)))
 
