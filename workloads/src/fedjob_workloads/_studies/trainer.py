@@ -15,7 +15,7 @@ from fedjob_client._tables.guard import TableGuard
 from fedjob_client._tables.pooled.submission import Analysis, CohortRows
 from fedjob_client._tables.site_table import SiteTable
 from fedjob_client._tables.source import TableJob, TableSource
-from fedjob_client._tables.workload import Rehearsal, TrialRound, WorkloadTrainer
+from fedjob_client._tables.workload import NamedAnalysis, Rehearsal, TrialRound, WorkloadTrainer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
@@ -35,7 +35,7 @@ from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.plan.warnings import all_warnings
 from fedjob_workloads._studies.sections.flow import FlowSection
-from fedjob_workloads._studies.site import description
+from fedjob_workloads._studies.site import description, side_by_side
 from fedjob_workloads._studies.site.guard import StudyGuard
 from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
 from fedjob_workloads._studies.site.project.cohort import FormulaCohort
@@ -57,6 +57,18 @@ class StudyTrainerPart(WorkloadTrainer):
     @override
     def cohort_rows(self, project: Project, table: Table, since: Array | None, epoch: int) -> CohortRows:
         return FormulaCohort(project, table, since, epoch)
+
+    @override
+    def side_by_side(
+        self,
+        named: Sequence[NamedAnalysis],
+        read: Callable[[frozenset[str]], Table | None],
+        sample: Sequence[str],
+        min_cell: int,
+    ) -> list[str]:
+        uses = side_by_side.conditions_of(named)
+        table = read(side_by_side.columns_in([*uses, *sample])) if uses else None
+        return list(side_by_side.lines(uses, table, sample, min_cell))
 
     @override
     def compare_sites(

@@ -4,7 +4,7 @@ A workload's ``trainer.py`` has an object ``TRAINER``, of a subclass of `Workloa
 serve custom trainers and the engine's own models.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
@@ -20,6 +20,7 @@ from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import Trainer, TrainerFactory
+from fedjob_protocol._federation import analyses
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
@@ -48,6 +49,16 @@ class TrialRound(NamedTuple):
     results: dict[str, Any]
 
 
+class NamedAnalysis(NamedTuple):
+    """An analysis on a consent screen."""
+
+    name: str
+    """Quoted, since another organisation has chosen it."""
+    analysis: analyses.Analysis
+    is_new: bool
+    """True if the steward has yet to decide on it."""
+
+
 class WorkloadTrainer:
     """Creates a job's trainer, opens its table, and describes both to the commands that check a job."""
 
@@ -71,6 +82,16 @@ class WorkloadTrainer:
     def cohort_rows(self, project: Project, table: Table, since: Array | None, epoch: int) -> CohortRows | None:
         """Return a table in which the expressions of a project can be computed, if this workload knows them."""
         return None
+
+    def side_by_side(
+        self,
+        named: Sequence[NamedAnalysis],
+        read: Callable[[frozenset[str]], Table | None],
+        sample: Sequence[str],
+        min_cell: int,
+    ) -> list[str]:
+        """Compare the conditions of analyses, on the rows that ``read`` gives and that meet those of ``sample``."""
+        return []
 
     def check_checkpoint(self, preparation: Preparation) -> None:
         """Raise `ArchitectureError` if a checkpoint encodes rows in a way that the checks of `open_table` miss."""
@@ -146,9 +167,14 @@ def built_in_factory(config: ClientConfig) -> TrainerFactory:
 
 def cohort_rows(project: Project, table: Table, since: Array | None = None, epoch: int = 0) -> CohortRows:
     """Return a table in which a project's subset and ledger can be computed. ``since`` is the epoch of each row."""
-    for algorithm in WORKLOAD_OF_ALGORITHM:
-        if algorithm not in MODEL_OF_ALGORITHM:  # the part of a model may take long to import
-            rows = part_of_job("trainer", WorkloadTrainer, None, algorithm).cohort_rows(project, table, since, epoch)
-            if rows is not None:
-                return rows
+    for part in parts_with_formulas():
+        if (rows := part.cohort_rows(project, table, since, epoch)) is not None:
+            return rows
     raise AssertionError("no workload computes formulas")
+
+
+def parts_with_formulas() -> Iterator[WorkloadTrainer]:
+    """Yield the parts of the workloads that belong to no model. Those of models may take long to import."""
+    for algorithm in WORKLOAD_OF_ALGORITHM:
+        if algorithm not in MODEL_OF_ALGORITHM:
+            yield part_of_job("trainer", WorkloadTrainer, None, algorithm)

@@ -7,7 +7,7 @@ from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._user_code.archive import digest_of, pack
 from tests.support.browser import browser_tab
 from tests.unit.client.federation.approval.hospital import SECURE, a_study, an_analysis
-from tests.unit.client.federation.projects.site import NAME
+from tests.unit.client.federation.projects.site import NAME, a_project
 
 pytestmark = pytest.mark.slow
 SCRIPT = "import fedjob_client\n\nfor step in range(3):\n\tprint('<b>', step)\n"
@@ -136,3 +136,12 @@ def test_a_form_keeps_its_entries_after_an_error(site, url, tab):
     tab.tick()
     assert "There is a problem" in tab.press("Remove the patient")
     assert (choice.input_value(), tab.page.get_by_role("textbox").input_value()) == (other, "age=999")
+
+
+def test_a_project_is_approved_below_its_conditions(site, url, tab):
+    analyses = [{"name": sign, "formula": "ill ~ arm", "subset": f"age {sign} 50"} for sign in ("<", "<=")]
+    site.propose(a_project(analyses=analyses))
+    page = tab.open(f"{url}project?id={NAME}")
+    assert "your patients between these two" in page
+    assert_shows_the_screen(page, site.review.screen(NAME))
+    assert "You have approved this project" in tab.press("Approve the project")

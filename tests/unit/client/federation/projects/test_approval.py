@@ -245,3 +245,15 @@ def test_the_steward_reads_each_named_expression_and_its_amendments(site):
     site.accept(site.project)
     site.propose(a_project(derived={"frail": "age^30 + ill"}, revision=2))
     assert 'derived: defines "frail" as "age^30 + ill"' in " ".join(site.screen().split())
+
+
+def test_a_terminal_shows_an_unread_analysis_before_it_asks(site, typed, monkeypatch):
+    site.accept()
+    site.ask(site.study(study={"subset": "age > 50"}), exception="planned")
+    monkeypatch.setattr(commands, "_is_interactive", lambda: True)
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("builtins.input", lambda _: "n")
+    text = typed("approve", site.notice.uid)
+    assert "side by side" in text
+    assert "you have not agreed" in text
+    assert site.answer().startswith("AwaitingApproval")

@@ -97,17 +97,18 @@ def approve(
             raise SettingsError("--runs limits a standing approval; add --until DATE")
         if until is not None and researcher is not None:
             raise SettingsError("--until is for a job, and --researcher for a project; leave out one of them")
-        if until is not None:
-            limits = read_limits(until, runs, utc_now())
+        limits = None if until is None else read_limits(until, runs, utc_now())
+        if can_ask and (screen := review.unread(job)) and (screen.can_stand if limits else screen.can_approve):
+            _print([*replace(screen, next_steps=[], on_rejection=[]).lines(), ""])
+            digest = screen.digest
+            if limits is None:
+                require_consent("Approve this?", "--digest", is_given=False)
+        if limits:
             if can_ask:
                 _print(MEANING)
                 require_consent(f"Approve {limits.in_words()}?", "--digest", is_given=False)
             _print(review.approve_standing(job, limits, digest))
             return
-        if can_ask and (screen := review.unread_project(job)) and screen.can_approve:
-            _print([*replace(screen, next_steps=[]).lines(), ""])
-            require_consent("Approve this project?", "--digest", is_given=False)
-            digest = screen.digest
         _print(review.approve(job, digest, researcher))
 
 

@@ -51,6 +51,7 @@ from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
+from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._runtime.process import utc_now
@@ -137,10 +138,12 @@ class Review:
         """Describe a project, and remember which revision the person has seen."""
         return self._projects.screen(name)
 
-    def unread_project(self, typed: str) -> Screen | None:
-        """Return the screen of the project that a person means, unless it has been shown in its present state."""
-        name = self.project_named(typed)
-        return self._projects.screen(name) if name and self._projects.is_unread(name) else None
+    def unread(self, typed: str) -> Screen | None:
+        """Return the screen of what a person means, unless it has been shown in its present state."""
+        if name := self.project_named(typed):
+            return self._projects.screen(name) if self._projects.is_unread(name) else None
+        record = self._store.find(typed.removeprefix("job/"))
+        return None if record.shown and record.shown.analysis == record.notice.analysis else self.screen(typed)
 
     def screen(self, job: str) -> Screen:
         """Describe a job or a project, and remember which version the person has seen."""
@@ -168,6 +171,8 @@ class Review:
             sections += standing_review.near_miss(self._store, record, current.mandate.analysis)
         can_stand = standing_review.objection(self._folder, record, prospect, policy) is None
         sections += section("What has left this site so far", self._sent(record))
+        if prospect.mandate and record.is_open and is_analysis(prospect.mandate.config):
+            sections[1:1] = self._conditions(policy, prospect.mandate)
         if analysis := self._analysis(record):
             sections += code_sections(self._store, record, analysis)
         can_reject = record.is_open and record.rejection is None
@@ -478,6 +483,14 @@ class Review:
         facts = section(title, groups, needs_attention=True)
         request, *others = sections
         return [request, *facts, *others]
+
+    def _conditions(self, policy: SitePolicy, mandate: Mandate) -> list[Section]:
+        prepare_environment(os.environ)  # has to come before NumPy is imported
+        from fedjob_client._federation.approval import conditions  # noqa: PLC0415 - imports NumPy
+
+        if project := mandate.project:
+            return conditions.of_project(self._store, policy, project.document, project.document)
+        return conditions.of_data(self._store, policy, mandate.config.data.name)
 
     def _differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
         """Return the section on what has changed since the job's last approval, if anything has."""

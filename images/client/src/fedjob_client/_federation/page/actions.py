@@ -11,7 +11,7 @@ from fedjob_client._federation.forgetting import forget
 from fedjob_client._federation.key_lists import accept_keys, keys_with_code, needs_plain_sums
 from fedjob_client._federation.page.forms import Fields
 from fedjob_client._federation.page.notifications import send_test
-from fedjob_client._federation.page.screens import job_screen, screen_version
+from fedjob_client._federation.page.screens import job_screen, project_screen, screen_version
 from fedjob_client._federation.page.views import job_record
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.screen import Screen
@@ -30,7 +30,7 @@ def _confirm_keys(folder: AgentFolder, form: Fields) -> list[str]:
 
 
 def _approve_project(folder: AgentFolder, form: Fields) -> list[str]:
-    return _approve(folder, f"project/{form['id']}", Review(folder).project_screen(form["id"]), form)
+    return _approve(folder, f"project/{form['id']}", project_screen(folder, form["id"]), form)
 
 
 def _approve_job(folder: AgentFolder, form: Fields) -> list[str]:

@@ -1,8 +1,7 @@
-"""Get a job's consent screen for the steward's page.
+"""Get the consent screen of a job or a project for the steward's page.
 
-The screen of an open job outside projects includes a trial on the site's rows, and that of an exception their groups.
-That loads NumPy and the site's trainers, and changes the environment that the agent's members inherit. So this module
-then runs as a process.
+The screen of an open job, or of a project with new analyses, has figures from the site's rows. That loads NumPy and the
+site's trainers, and changes the environment that the agent's members inherit. So this module then runs as a process.
 """
 
 import hashlib
@@ -17,6 +16,8 @@ from pydantic import TypeAdapter
 from fedjob_client._federation.approval.records import JobRecord
 from fedjob_client._federation.approval.review import Review
 from fedjob_client._federation.folder import AgentFolder
+from fedjob_client._federation.projects.records import ProjectStore
+from fedjob_client._federation.projects.review import lists_new_analyses
 from fedjob_client._federation.screen import Screen
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.system import UTF8_STREAMS
@@ -27,8 +28,18 @@ TRIAL_SECONDS: Final = 600
 def job_screen(folder: AgentFolder, record: JobRecord) -> Screen:
     """Describe a job, and remember that it was shown; raise `ClientError`."""
     job = f"job/{record.notice.uid}"
-    if not record.is_open or (record.project and not record.asks_exception):
-        return Review(folder).screen(job)
+    return _in_process(folder, job) if record.is_open else Review(folder).screen(job)
+
+
+def project_screen(folder: AgentFolder, name: str) -> Screen:
+    """Describe a project, and remember that it was shown; raise `ClientError`."""
+    record = ProjectStore(folder).read(name)
+    if record and lists_new_analyses(record):
+        return _in_process(folder, f"project/{name}")
+    return Review(folder).project_screen(name)
+
+
+def _in_process(folder: AgentFolder, job: str) -> Screen:
     command = [sys.executable, "-P", "-m", __name__, str(folder.state_dir), job]
     try:
         done = subprocess.run(  # noqa: S603 - our own program
@@ -36,11 +47,11 @@ def job_screen(folder: AgentFolder, record: JobRecord) -> Screen:
         )
     except subprocess.TimeoutExpired:
         raise SettingsError(
-            f"the job's trial takes too long for this page; run `{folder.command(f'show {job}')}`"
+            f"reading the rows takes too long for this page; run `{folder.command(f'show {job}')}`"
         ) from None
     if done.returncode != 0:
         _, _, cause = done.stderr.decode(errors="replace").strip().rpartition("\n")
-        raise SettingsError(f"the job cannot be shown: {cause or f'exit code {done.returncode}'}")
+        raise SettingsError(f"it cannot be shown: {cause or f'exit code {done.returncode}'}")
     return TypeAdapter(Screen).validate_json(done.stdout)
 
 

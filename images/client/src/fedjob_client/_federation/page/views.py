@@ -13,7 +13,7 @@ from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.page.forms import Fields
 from fedjob_client._federation.page.history import events, messages_of
 from fedjob_client._federation.page.notifications import RECIPIENTS_FILE, recipients
-from fedjob_client._federation.page.screens import job_screen, screen_version
+from fedjob_client._federation.page.screens import job_screen, project_screen, screen_version
 from fedjob_client._federation.page.waiting import pending_decisions
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.results import RESULTS
@@ -70,7 +70,7 @@ def _overview(folder: AgentFolder, _query: Fields) -> Values:
 def _project(folder: AgentFolder, query: Fields) -> Values:
     name = query["id"]
     review = Review(folder)
-    screen = review.project_screen(name)
+    screen = project_screen(folder, name)
     projects, problems = review.projects()
     entry = next((project for project in projects if project["name"] == name), None)
     record = ProjectStore(folder).read(name)

@@ -4,6 +4,7 @@ The site's commands and its page call these methods, which print nothing and rai
 document between reading and approving, so the site remembers what it has shown. No method needs the hub or the agent.
 """
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 from filelock import Timeout
 
 from fedjob_client._cohort.changes import delete, freeze, resume
+from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
 from fedjob_client._federation.projects import cohorts
@@ -29,6 +31,7 @@ from fedjob_client._federation.screen import Screen, Section, literal, section, 
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
+from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
@@ -69,10 +72,16 @@ class ProjectReview:
                 self._store.write(record, shown=reading)
         obstacle = obstacle_to_approval(self._folder, record, policy, utc_now())
         is_open = record.end_at(utc_now()) is None
+        sections = self._sections(record, policy, reading)
+        if record.proposed and obstacle is None and lists_new_analyses(record):
+            prepare_environment(os.environ)  # has to come before NumPy is imported
+            from fedjob_client._federation.approval.conditions import of_project  # noqa: PLC0415 - imports NumPy
+
+            sections += of_project(JobStore(self._folder), policy, record.proposed, record.approved)
         return Screen(
             title=f"Project {name}",
             facts=list(self._facts(record, policy)),
-            sections=self._sections(record, policy, reading),
+            sections=sections,
             digest=reading.digest,
             can_approve=obstacle is None,
             can_reject=is_open,
@@ -332,6 +341,12 @@ class ProjectReview:
         yield f"To list its analyses: {self._folder.command(f'jobs {record.name}')}"
         yield f"To bar a researcher: {reject} --researcher NAME"
         yield f"To end it for good: {reject}"
+
+
+def lists_new_analyses(record: ProjectRecord) -> bool:
+    """Return whether a project's screen compares analyses, for which it reads the site's rows."""
+    approved = record.approved.analyses if record.approved else ()
+    return record.proposed is not None and any(entry not in approved for entry in record.proposed.analyses)
 
 
 def _returning(record: ProjectRecord) -> list[str]:
