@@ -125,6 +125,7 @@ def _freeze(on_silence: str) -> tuple[float, float | None]:
         "minClients": 3,
         "clientGroups": [group("all", 4)],
         "privacy": {"secureAggregation": {}},
+        "strategy": {"weighting": "Examples"},
         "roundPolicy": {"minReports": 3, "onSilence": on_silence},
     }
     with running(spec, {"all": 3.0}) as run:

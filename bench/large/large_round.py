@@ -97,7 +97,7 @@ def _systems(options: argparse.Namespace) -> dict[str, System]:
         else:
             systems[name] = Fedjob(settings=tuple(options.set))
             if options.masked:
-                systems["fedjob-masked"] = Fedjob(settings=(MASKS, *options.set))
+                systems["fedjob-masked"] = Fedjob(settings=(MASKS, "spec.strategy.weighting=Examples", *options.set))
     return systems
 
 

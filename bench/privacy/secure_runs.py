@@ -49,7 +49,9 @@ def cnn(options: argparse.Namespace) -> Section:
     logs: dict[str, list[list[dict[str, Any]]]] = {"plain": [], "masked": []}
     for pair in range(options.pairs):
         for name in sorted(logs, reverse=pair % 2 == 0):
-            logs[name].append(run(example, [*settings, *([secure()] if name == "masked" else [])]))
+            logs[name].append(
+                run(example, [*settings, *([secure(), "spec.strategy.weighting=Examples"] if name == "masked" else [])])
+            )
     plain, masked = (Row(name=name, unit="s", values=tuple(map(_seconds, runs))) for name, runs in logs.items())
     digests = {log[-1]["digest"] for runs in logs.values() for log in runs}
     return Section(

@@ -17,10 +17,11 @@ from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALL
 from fedjob_operator._validation.contradictions import NO_PERSONAL_EVALUATOR, NO_PERSONAL_SERVERS
 from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
 from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
+from fedjob_operator._validation.privacy import NEEDS_WEIGHTING
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, NO_WEIGHT_RATIO, ONLY_FOR_SCRIPTS
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
-from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.builtin import MODEL_TRAITS, STRATEGIES, TRAITS
 from fedjob_protocol._storage.object_urls import SCHEMES
 from fedjob_protocol._user_code.sources import (
     COMMIT_PATTERN,
@@ -369,7 +370,22 @@ _PRIVACY: Final = (
 
 _STORED: Final = "oldSelf.hasValue()"
 """Exempts all stored jobs from a rule about immutable fields."""
+_NO_MEAN: Final = [name for name, traits in TRAITS.items() if traits.reads_each_site or not traits.trains]
+_HAS_NO_WEIGHTS: Final = (
+    f"self.strategy.name in {_NO_MEAN} || "
+    f"!(self.strategy.name in {[*TRAITS]}) && !self.strategy.?traits.?trains.orValue(true) || "
+    f"self.model.name in {[name for name, traits in MODEL_TRAITS.items() if traits.algorithm in _NO_MEAN]} && "
+    "self.clientGroups.exists(g, !has(g.trainer))"
+)
 _SPEC: Final = (
+    Validation(
+        rule="!has(self.privacy) || !has(self.privacy.secureAggregation) || has(self.strategy.weighting) || "
+        f"self.privacy.?differential.?unit.orValue('') == 'Client' || {_HAS_NO_WEIGHTS}",
+        message=NEEDS_WEIGHTING.removeprefix("missing; "),
+        field=".strategy.weighting",
+        reason=REQUIRED,
+        exempt=_STORED,
+    ),
     Validation(
         rule=f"self.serve.replicas == 0 || self.clientGroups.size() == 0 || !{_has_script('self.clientGroups[0]')}",
         message=NO_SERVERS,

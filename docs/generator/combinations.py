@@ -22,7 +22,7 @@ from fedjob_protocol.algorithms import Traits
 from generator.markdown import code, page, table
 
 _NOISE: Final = {"noiseMultiplier": 1, "maxEpsilon": 8}
-_SECURE: Final[dict[str, Any]] = {"privacy": {"secureAggregation": {}}}
+_SECURE: Final[dict[str, Any]] = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Examples"}}
 _MEMBERS: Final = {"group": {"replicas": None, "external": {"minClients": 8}}}
 _TABLES: Final = {"data": {"name": "table", "parameters": {"label": "ill", "positive": [1]}}}
 _DEMAND: Final = "a site's `require.secureAggregation`"

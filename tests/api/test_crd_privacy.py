@@ -13,11 +13,12 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.privacy import dropped_privacy
 from tests.api.test_crd_every_field import SCHEMA, disagreements, field_paths, full, with_another, without
 from tests.api.test_crd_install import JOBS, definition, schema_of, without_rules
-from tests.api.test_crd_rules import contradicting_fields, refused_fields
+from tests.api.test_crd_rules import DRY_RUN, contradicting_fields, refused_fields
 from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.operators import Operators
 from tests.support.repository import ROOT
+from tests.support.weighting import NEEDS_STATEMENT, masked
 from tests.unit.operator.api_samples import document
 
 SUMS = {"secureAggregation": {}}
@@ -37,6 +38,13 @@ def test_both_reject_the_same_fields(api_server):
     ):
         spec = {"privacy": kind | other, **rest}
         assert refused_fields(api_server, spec) == contradicting_fields(spec), spec
+
+
+@pytest.mark.parametrize(("changes", "is_refused"), NEEDS_STATEMENT.values(), ids=NEEDS_STATEMENT)
+def test_masks_need_a_stated_weighting(api_server, changes, is_refused):
+    answer = api_server.request("POST", DRY_RUN, masked(**changes))
+    assert answer.status == (422 if is_refused else 201), answer.message
+    assert not is_refused or "spec.strategy.weighting: Required value: under secure aggregation" in answer.message
 
 
 def test_no_part_of_it_can_be_changed_removed_or_added(api_server):

@@ -50,6 +50,7 @@ def job(name, image, bucket):
     document["spec"] |= {
         "rounds": ROUNDS,
         "privacy": {"secureAggregation": {"minParties": 3}},
+        "strategy": {**document["spec"].get("strategy", {}), "weighting": "Examples"},
         "results": {"url": bucket.url, "secretName": "store"},
     }
     return document

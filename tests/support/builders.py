@@ -49,6 +49,7 @@ from fedjob_protocol.aggregator_api import (
     RoundView,
     StorageProblem,
 )
+from tests.support.weighting import weighted
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 """Start time of the tests."""
@@ -179,7 +180,7 @@ class JobBuilder:
                 "generation": self.generation,
                 "annotations": dict(self.annotations),
             },
-            "spec": self.spec,
+            "spec": weighted(self.spec),
         }
         return FederatedJob.from_document(document).model_copy(update={"status": self.status})
 

@@ -18,6 +18,7 @@ import psutil
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, RoundRecord
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.weighting import weighted
 
 T = TypeVar("T")
 
@@ -36,7 +37,12 @@ def environment(**extra: str) -> dict[str, str]:
 
 def manifest(name: str, **spec: Any) -> dict[str, Any]:
     """Build a FederatedJob with the given spec."""
-    return {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": name}, "spec": spec}
+    return {
+        "apiVersion": "fedjob.dev/v1alpha1",
+        "kind": "FederatedJob",
+        "metadata": {"name": name},
+        "spec": weighted(spec),
+    }
 
 
 def write_manifest(folder: Path, document: Mapping[str, Any]) -> Path:

@@ -7,7 +7,11 @@ from tests.support.runs import Folder, fedjob
 
 JOBS = {
     "workers": {"roundPolicy": {"clientsPerRound": 4}, "clientGroups": [group("all", 12, clientsPerPod=4)]},
-    "masks": {"privacy": {"secureAggregation": {}}, "clientGroups": [group("all", 3)]},
+    "masks": {
+        "privacy": {"secureAggregation": {}},
+        "strategy": {"weighting": "Examples"},
+        "clientGroups": [group("all", 3)],
+    },
 }
 
 

@@ -4,6 +4,7 @@ from typing import Any
 
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from tests.support.weighting import weighted
 
 SMALLEST: dict[str, Any] = {
     "rounds": 3,
@@ -20,7 +21,7 @@ def document(**fields: Any) -> dict[str, Any]:
         "apiVersion": "fedjob.dev/v1alpha1",
         "kind": "FederatedJob",
         "metadata": {"name": "job"},
-        "spec": spec,
+        "spec": weighted(spec),
     }
 
 

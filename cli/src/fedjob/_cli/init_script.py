@@ -12,6 +12,7 @@ from fedjob._cluster.code.script_reading import ScriptUse, script_use
 from fedjob._errors import ManifestError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._manifest.checks import problems_here
+from fedjob._manifest.document import with_weighting
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource
@@ -69,11 +70,12 @@ def _document(command: ScriptCommand, use: ScriptUse, options: Mapping[str, Any]
     document = script_document(command, clients, evaluates=use.evaluates)
     if options["secure_aggregation"]:
         document["spec"]["privacy"] = {"secureAggregation": {}}
-    job = check_document(document, options["overrides"])
+    document = with_weighting(apply_overrides(document, options["overrides"]))
+    job = check_document(document)
     on_cluster = unsupported_on_cluster(job.spec)
     if problems := [problem for problem in problems_here(job) if problem in on_cluster]:
         raise ManifestError(problems)
-    return apply_overrides(document, options["overrides"])
+    return document
 
 
 def _notes(script: str, use: ScriptUse) -> Iterator[str]:

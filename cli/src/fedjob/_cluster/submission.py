@@ -208,6 +208,8 @@ def _with_image(job: FederatedJob, image: str) -> FederatedJob:
         raise UsageError("all groups are external and have no image; set the evaluator's in spec.evaluation.template")
     for group in groups:
         group["image"] = image
+    if "weighting" not in job.spec.strategy.model_fields_set:  # a default must not pass for the user's statement
+        del document["spec"]["strategy"]["weighting"]
     return check_document(document)
 
 

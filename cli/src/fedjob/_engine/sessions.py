@@ -36,6 +36,7 @@ from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._core.state.conditions import TERMINAL
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
+from fedjob_operator._validation.privacy import NEEDS_WEIGHTING, lacks_weighting
 from fedjob_operator._validation.rules import local_notes
 from fedjob_protocol._messages.registration import (
     REGISTRATION_TOKEN_VARIABLE,
@@ -114,6 +115,8 @@ def session_template(options: ServerOptions) -> FederatedJob:
         home = home_of(options.file)
         check_requirements(manifest, Code(home))
         manifest = with_traits(manifest, Code(home), home)  # imports a user's algorithm to learn what it needs
+    if lacks_weighting(manifest.spec):  # the job below has all defaults written out
+        raise ManifestError([Problem("spec.strategy.weighting", NEEDS_WEIGHTING)])
     try:
         job = _served(manifest, options)
     except ValidationError as error:

@@ -11,7 +11,6 @@ from typing import Any
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.offered_values import ColumnBySite, all_values, is_textual, is_usable, name_of
-from fedjob._federation.site_group import set_secure_weighting
 from fedjob._federation.table_draft import (
     declare_columns,
     finished_draft,
@@ -61,7 +60,6 @@ def draft_for_label(request: TablesRequest, source: CatalogueSource) -> Federati
     _check_label(comparison)
     notes += drafting_of(job.spec).catalogue_notes(document)
     if is_secure(job.spec):
-        notes += set_secure_weighting(document["spec"], comparison)
         notes += declare_columns(document["spec"], _input_declarations(comparison))
         notes += _declare_outcome(document, comparison)
     return finished_draft(document, source.offers, notes)

@@ -60,12 +60,6 @@ def roster_refusal(offer: SiteOffer, absent: Sequence[str]) -> str | None:
     return _in_words(objection) if objection else None
 
 
-def allows(offer: SiteOffer, leak: str) -> bool:
-    """Return whether a site accepts a leak of secure sums. One that does not demand them accepts all."""
-    allowed = _allowed_leaks(offer)
-    return allowed is None or leak in allowed
-
-
 def _allowed_leaks(offer: SiteOffer) -> Sequence[str] | None:
     return offer.allow if offer.requires_secure_aggregation else None
 

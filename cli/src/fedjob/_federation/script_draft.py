@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 
 from fedjob._federation.checks import CatalogueComparison
-from fedjob._federation.site_group import choose_data, choose_sites, set_secure_weighting
+from fedjob._federation.site_group import choose_data, choose_sites
 from fedjob._local.code import Code
+from fedjob._manifest.document import with_weighting
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft
@@ -24,9 +25,7 @@ def draft_for_script(
     notes = [f"script.context().data_path() gives each site's path of the data {data}", *sites.notes]
     if sites.privacy:
         spec["privacy"] = sites.privacy
-        spec["strategy"] = {"name": "FedAvg"}
-        notes += set_secure_weighting(spec, CatalogueComparison(check_document(document), source.offers))
-    document = apply_overrides(document, overrides)
+    document = with_weighting(apply_overrides(document, overrides))
     comparison = CatalogueComparison(check_document(document), source.offers)
     warnings = comparison.check(comparison.classes_to_send(code), is_draft=True)
     return FederationDraft(document, (*notes, *comparison.notes()), tuple(warnings))

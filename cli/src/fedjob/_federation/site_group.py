@@ -10,15 +10,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob._errors import UsageError
-from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
 from fedjob._federation.overview import data_names
-from fedjob._federation.policy_checks import allows
 from fedjob._manifest.request import CatalogueSource, Offers
 from fedjob._observer import option
-from fedjob_operator._api.resolve import traits
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._policy.sum_rules import UNEQUAL_WEIGHTS
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 
 
@@ -68,6 +64,10 @@ def choose_sites(source: CatalogueSource, data: str, privacy: Mapping[str, Any] 
         notes.append(_aggregation_note(members))
     if is_secure:
         settings = {"secureAggregation": {}, **settings}
+    if (is_secure or is_in_settings) and "members" in external:
+        notes.append(
+            "secure aggregation hides a site only among these sites; a rerun with one more would show its sums"
+        )
     return SiteGroup(size=len(members), external=external, privacy=settings or None, notes=tuple(notes))
 
 
@@ -81,20 +81,3 @@ def _aggregation_note(offers: Offers) -> str:
     if demanding:
         return f"secure aggregation is on, as demanded by {shortened(demanding, MAX_NAMED)}"
     return "secure aggregation is on, so you learn only totals; the sites have to confirm the fingerprint of their keys"
-
-
-def set_secure_weighting(spec: dict[str, Any], comparison: CatalogueComparison) -> list[str]:
-    """Give a spec with secure aggregation a weighting that its sites allow, and return the notes on such a job."""
-    notes = []
-    leaves_sites_out = bool(spec["clientGroups"][0]["external"].get("members"))
-    if leaves_sites_out:
-        notes.append(
-            "secure aggregation hides a site only among these sites; a rerun with one more would show its sums"
-        )
-    if not traits(comparison.job.spec).trains or "weighting" in spec["strategy"]:
-        return notes
-    all_allow_weights = all(allows(offer, UNEQUAL_WEIGHTS) for offer in comparison.offers.values())
-    if comparison.awaited or not all_allow_weights:  # a site that has yet to join may not allow them either
-        spec["strategy"]["weighting"] = "Uniform"
-        notes.append("the weighting is Uniform, as the sites allow no unequal weights in secure aggregation")
-    return notes

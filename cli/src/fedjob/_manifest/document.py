@@ -6,6 +6,7 @@ workloads are built from these functions.
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,8 +19,9 @@ from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import group_names
 from fedjob_operator._api.types import as_object
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND
-from fedjob_operator._validation.privacy import privacy_problems
+from fedjob_operator._validation.privacy import lacks_weighting, privacy_problems
 from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._tables.fit import NEWTON
 
 ROUNDS: Final = 40
@@ -34,7 +36,16 @@ def new_document(
     document: dict[str, Any] = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": dict(spec)}
     if privacy is not None:
         document["spec"]["privacy"] = merged({}, privacy, Privacy)
-    return apply_overrides(document, overrides)
+    return with_weighting(apply_overrides(document, overrides))
+
+
+def with_weighting(document: dict[str, Any]) -> dict[str, Any]:
+    """Return a draft that states the safe weighting, if it needs one and the user has not chosen."""
+    with suppress(ManifestError):  # the caller reports it
+        spec = check_document(document).spec
+        if lacks_weighting(spec) and spec.strategy.name in STRATEGIES:  # a user's algorithm may not train
+            return apply_overrides(document, ["spec.strategy.weighting=Uniform"])
+    return document
 
 
 def table_document(request: TablesRequest, head: Mapping[str, Any], tail: Mapping[str, Any]) -> dict[str, Any]:

@@ -133,7 +133,8 @@ class Strategy(Message):
     )
     weighting: Weighting = Weighting.EXAMPLES
     """Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies without a mean
-    ignore it. Default Examples; Uniform with differential privacy for clients."""
+    ignore it. Default Examples; Uniform with differential privacy for clients. Otherwise, a training with secure
+    aggregation has to state it."""
     max_weight_ratio: Number | None = Field(default=None, ge=1, le=MAX_WEIGHT_RATIO)
     """With weighting by examples: maximum weight of an update, as a multiple of the median number of examples that the
     participants announce before a round. Not with scripts, `clientPods: PerRound` or Scaffold. Default: no limit."""

@@ -26,6 +26,7 @@ from fedjob_operator._api.resolve import (
     min_reports,
     over_select,
     scripts_of,
+    update_weighting,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
@@ -47,6 +48,10 @@ PROTECTIONS: Final = {
     "differential": "its unit, noiseMultiplier and maxEpsilon",
 }
 """The fields of `spec.privacy` that turn something on, each with a hint at its value."""
+NEEDS_WEIGHTING: Final = (
+    "missing; under secure aggregation, unequal weights can show one party's update; state Uniform, or Examples to "
+    "accept that"
+)
 _EITHER: Final = "secure aggregation or differential privacy"
 
 
@@ -63,6 +68,15 @@ def privacy_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield Problem("spec.strategy.weighting", message)
 
 
+def lacks_weighting(spec: FederatedJobSpec) -> bool:
+    """Return whether a job would mask weighted updates only because that is the default. The CRD states this, too.
+
+    It is no contradiction, since the traits of a user's algorithm are not known yet when a manifest is parsed.
+    """
+    is_stated = "weighting" in spec.strategy.model_fields_set
+    return is_secure(spec) and not is_stated and update_weighting(spec) is Weighting.EXAMPLES
+
+
 def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -> Iterator[Problem]:
     """Yield the settings that do not work with a job's protections, given a spec without `spec_problems`.
 
@@ -76,6 +90,8 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
     if privacy.secure_aggregation and knows_clients:
         yield from _party_problems(spec, privacy.secure_aggregation.min_parties, is_packed_later=is_packed_later)
     yield from _strategy_problems(spec, privacy)
+    if lacks_weighting(spec):
+        yield Problem("spec.strategy.weighting", NEEDS_WEIGHTING)
     if privacy.of_unit(PrivacyUnit.RECORD):
         yield from _record_privacy_problems(spec)
     if settings := privacy.of_unit(PrivacyUnit.CLIENT):

@@ -9,4 +9,5 @@ spec:
   clientGroups:
   - {name: clients, replicas: 5}
   clientPods: PerRound
+  strategy: {weighting: Uniform}
   privacy: {secureAggregation: {}}

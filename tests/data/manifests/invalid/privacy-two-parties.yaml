@@ -8,4 +8,5 @@ spec:
   data: {name: digits}
   clientGroups:
   - {name: clients, replicas: 5}
+  strategy: {weighting: Uniform}
   privacy: {secureAggregation: {minParties: 2}}

@@ -6,6 +6,7 @@ spec:
   rounds: 3
   model: {name: mlp}
   data: {name: digits}
+  strategy: {weighting: Uniform}
   privacy: {secureAggregation: {}}
   clientGroups:
   - {name: clients, replicas: 6, clientsPerPod: 2, stateless: true}

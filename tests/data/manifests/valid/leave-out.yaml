@@ -8,4 +8,5 @@ spec:
   clientGroups:
   - {name: clients, replicas: 3, maxReplicas: 4}
   roundPolicy: {minReports: 3, onSilence: LeaveOut}
+  strategy: {weighting: Uniform}
   privacy: {secureAggregation: {}}

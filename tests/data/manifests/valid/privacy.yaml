@@ -7,6 +7,7 @@ spec:
   data: {name: table, path: /data/all.csv, parameters: {label: ill, positive: [1]}}
   clientGroups:
   - {name: clients, replicas: 5}
+  strategy: {weighting: Uniform}
   privacy:
     tls: true
     secureAggregation: {minParties: 4}

@@ -140,6 +140,7 @@ def test_every_field_of_the_spec_is_tried():
 @pytest.mark.parametrize("field", HONOURED)
 def test_a_session_has_the_value_of_the_manifest(tmp_path, field):
     needed = {"privacy.secureAggregation": "{}"} if field == "privacy.columns" else {}
+    needed |= {"strategy.weighting": "Uniform"} if field.startswith("privacy.") else {}
     if field.endswith((".args", ".torchrunProcesses")):
         needed = {f"{GROUP}.trainer": "train.py"}
     given = options(tmp_path, needed | {field: HONOURED[field]})

@@ -12,12 +12,12 @@ from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED, by_finding, finding_lines
 from fedjob._federation.offered_values import all_values
-from fedjob._federation.site_group import choose_data, choose_sites, set_secure_weighting
+from fedjob._federation.site_group import choose_data, choose_sites
 from fedjob._manifest.document import new_document
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest
 from fedjob._observer import option
-from fedjob_operator._api.resolve import client_privacy, is_secure
+from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.bases import split_base
@@ -38,7 +38,6 @@ def draft_fine_tuning(request: OfferedExamplesRequest, source: CatalogueSource) 
     notes = [f"the model is {model}, as that fits the sites' {data}", *base_notes]
 
     group = choose_sites(source, data, request.privacy)
-    spec.setdefault("strategy", {"name": "FedAvg"})
     spec["data"] = {"name": data}
     spec["clientGroups"] = [{"name": "sites", "external": group.external}]
     spec["evaluation"] = {"modes": ["Clients"]}
@@ -52,10 +51,7 @@ def draft_fine_tuning(request: OfferedExamplesRequest, source: CatalogueSource) 
     if problems := list(builtin_problems(comparison.job.spec)):
         raise ManifestError(problems)
     warnings = _check_outputs(comparison, data_sets)
-    if is_secure(comparison.job.spec):
-        notes += set_secure_weighting(document["spec"], comparison)
-    final_comparison = CatalogueComparison(check_document(document), source.offers)  # with any new weighting
-    warnings += final_comparison.check(is_draft=True)
+    warnings += comparison.check(is_draft=True)
     return FederationDraft(document, (*notes, *group.notes, *comparison.notes()), tuple(warnings))
 
 

@@ -50,7 +50,7 @@ def pinned_spec(model: str, base: str, folder: Path, *, lora: bool) -> tuple[dic
     if lora:
         update_bytes = math.ceil(update_bytes * ADAPTER_SHARE)
         size_note = f"LoRA adapters are trained; the base's {weights:,} weights stay as they are"
-    elif parameters.get("frozenEmbeddings"):
+    elif model == "text-classifier":
         exception = "except for the embeddings of the tokens (frozenEmbeddings)"
         size_note = f"the base's {weights:,} weights are trained {exception}; {lora_hint}"
     else:

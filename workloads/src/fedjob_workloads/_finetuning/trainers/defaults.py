@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.training_defaults import training_defaults
-from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._finetuning.declaration import LoraParameters
 from fedjob_workloads._finetuning.trainers.bases import PinnedBase, check_fit
 
@@ -27,7 +26,7 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     """
     traits = model_traits(model)
     check_fit(model, traits.data_set, pinned)
-    parameters = _model_parameters(traits, pinned, lora=lora)
+    parameters = _model_parameters(pinned, lora=lora)
     spec: dict[str, Any] = {
         "rounds": 5 if traits.data_set == "texts" else 8,
         "model": {"name": model, "parameters": parameters},
@@ -50,12 +49,10 @@ def drafted(model: str, pinned: PinnedBase, lora: bool) -> dict[str, Any]:  # no
     return spec
 
 
-def _model_parameters(traits: ModelTraits, pinned: PinnedBase, *, lora: bool) -> dict[str, Any]:
+def _model_parameters(pinned: PinnedBase, *, lora: bool) -> dict[str, Any]:
     parameters: dict[str, Any] = {"base": pinned.base, "revision": pinned.revision, "digest": pinned.digest}
     if lora:
         parameters["lora"] = LoraParameters().model_dump(exclude_none=True)
-    elif traits.data_set == "texts" and not traits.generates_text:
-        parameters["frozenEmbeddings"] = True
     return {name: value for name, value in parameters.items() if value}
 
 

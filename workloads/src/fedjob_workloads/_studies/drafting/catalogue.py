@@ -13,7 +13,6 @@ from fedjob._errors import DataError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
 from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
-from fedjob._federation.site_group import set_secure_weighting
 from fedjob._federation.table_draft import (
     declare_columns,
     finished_draft,
@@ -61,7 +60,6 @@ def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDr
     comparison.check_columns()
     notes += _plan_notes(study, comparison)
     if is_secure(job.spec):
-        notes += set_secure_weighting(document["spec"], comparison)
         notes += declare_columns(document["spec"], _declarations(study, comparison))
     draft = finished_draft(document, source.offers, notes)
     return replace(draft, warnings=(*draft.warnings, *_curve_warnings(study, comparison)))
