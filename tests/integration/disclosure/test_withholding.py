@@ -200,18 +200,14 @@ def test_a_test_of_a_column_does_without_its_rare_value(tmp_path, is_masked):
         assert "fewer than 5 rows have some value of stage" in refused.refusal
 
 
-@pytest.mark.parametrize("definition", ["weight == {}", "cut(weight, c(0, {}, 70.06, 200))", "1 / (weight - {})"])
-def test_withholding_confirms_no_guess(tmp_path, definition):
+@pytest.mark.parametrize(
+    "definition", ["weight == 70.05", "cut(weight, c(0, 70.04, 70.06, 200))", "1 / (weight - 70.0501)"]
+)
+def test_a_described_expression_that_sets_one_patient_apart_is_refused(tmp_path, definition):
     table = ward_study().assign(weight=lambda rows: rows.pulse)
     table.loc[VICTIM, "weight"] = 70.05
     sites = StrictSites(tmp_path, table, is_masked=True)
-    guesses = ("70.04", "70.055") if "cut" in definition else ("70.05", "70.04")
-    hit, miss = (
-        sites.ask("marker ~ 1", describe="guess", derived={"guess": definition.format(guess)}).refusal
-        for guess in guesses
-    )
-    assert "could single out" in hit
-    assert hit == miss
+    assert "allowSmallGroups" in sites.ask("marker ~ 1", describe="guess", derived={"guess": definition}).refusal
 
 
 @both_ways

@@ -9,8 +9,8 @@ from fedjob_client._baseline.figures import Evaluated, confusions
 from fedjob_client._baseline.outcomes import Outcomes
 from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._models.ranking import class_metrics, class_sums
+from fedjob_client._tables.pooled.isolation import isolates_few
 from fedjob_client._tables.rows import JoiningSite
-from fedjob_client._tables.strict.leverage import EXACT, concealment
 from fedjob_client.errors import ColumnError
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import EvalConfig
@@ -178,7 +178,7 @@ def test_weighted_sums_that_isolate_few_patients_are_found(switched):
         planned = rng.normal(size=len(owners))
         given = planned + (owners < switched) * rng.normal(size=len(owners))
         x = np.column_stack([np.ones(len(owners)), planned, given, rng.lognormal(size=(80, 5))[owners]])
-        assert (concealment(lambda x=x: np.array_split(x, 3), 5, owners) < EXACT) == (switched < 5)
+        assert isolates_few(lambda x=x: np.array_split(x, 3), 5, owners) == (switched < 5)
 
 
 def answer_as(name, folder, columns, rows=slice(None), **entry):
@@ -232,11 +232,6 @@ def test_a_second_name_is_recognised_without_a_column_of_patients(tmp_path, chan
 )
 def test_a_cell_that_no_row_could_have_is_not_small(tmp_path, formula):
     assert Member(tmp_path, patients() | {"died": np.arange(160) % 2}).answer(formula) == ACCEPTED
-
-
-def test_an_empty_cell_that_a_row_could_have_may_be_a_guess(tmp_path):
-    member = Member(tmp_path, patients() | {"rank": patients()["age"] + np.arange(160) / 1000})
-    assert member.answer("crp ~ I(age > 45) * weight + I(rank > 61)").startswith(SMALL)
 
 
 def described():

@@ -5,7 +5,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from fedjob_client._tables.strict.leverage import EXACT, concealment
+from fedjob_client._tables.pooled.isolation import isolates_few
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 
 
@@ -79,39 +79,55 @@ def test_by_is_crossed_with_the_outcome_only_where_sums_show_it(member):
     assert "together" in member.answer("weight ~ treated", by="arm")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("term", "subset"),
     [
-        ("age", "weight == GUESS"),
-        ("age", "weight != GUESS"),
-        ("age", "!(weight %in% c(GUESS))"),
-        ("age", "weight >= GUESS & weight <= GUESS"),
-        ("age", "weight < GUESS | weight > GUESS"),
-        ("age", "age > 50 | weight == GUESS"),
-        ("age", "abs(weight - GUESS) > 0"),
-        ("age", "(weight - GUESS) & age > 0"),
-        ("age", "0/(weight - GUESS) < 1"),
-        ("I(weight == GUESS)", None),
-        ("I(!(weight - GUESS))", None),
-        ("I(weight > GUESS) + I(weight >= GUESS)", None),
-        ("cut(weight, c(0, GUESS, GUESS1, 200), right = FALSE)", None),
-        ("log(abs(weight - GUESS))", None),
-        ("sqrt((weight - GUESS)^2 - 1e-8)", None),
-        ("I(age + 0/(weight - GUESS))", None),
-        ("exp(-1e9 * (weight - GUESS)^2)", None),
-        ("pmax(0, 0.001 - abs(weight - GUESS))", None),
-        ("age - ifelse(weight == GUESS, NA, 1)", None),
+        ("age", "weight == 77.77"),
+        ("age", "weight >= 77.77 & weight <= 77.77"),
+        ("age", "weight < 77.77 | weight > 77.77"),
+        ("age", "age > 50 | weight == 77.77"),
+        ("I(weight == 77.77)", None),
+        ("I(!(weight - 77.77))", None),
+        ("I(weight > 77.77) + I(weight >= 77.77)", None),
+        ("cut(weight, c(0, 77.77, 77.771, 200), right = FALSE)", None),
+        ("exp(-1e9 * (weight - 77.77)^2)", None),
+        ("pmax(0, 0.001 - abs(weight - 77.77))", None),
+        ("I(1/(weight - 77.7701))", None),
+        ("age - ifelse(weight == 77.77, NA, 1)", None),
     ],
 )
-@pytest.mark.slow
-def test_a_refusal_does_not_confirm_a_guess(member, term, subset):
-    def answer(guess):
-        formula, rows = f"ill ~ {term}".replace("GUESS", guess), subset and subset.replace("GUESS", guess)
-        return member.answer(formula, subset=rows).replace(guess, "GUESS")
+def test_an_expression_that_sets_one_patient_apart_is_refused(member, term, subset):
+    assert member.answer(f"ill ~ {term}", subset=subset).startswith("statistics.")
 
-    hit = answer("77.77")
-    assert hit.startswith("statistics.")
-    assert hit == answer("77.78")
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("formula", "subset"),
+    [
+        ("ill ~ age", "weight != 999"),
+        ("ill ~ log(abs(weight - 60) + 10) + exp(age / 20)", None),
+        ("ill ~ age + offset(0.5 * (weight - 78))", None),
+        ("I((weight - 78)^2 - 100) ~ age", None),
+    ],
+)
+def test_no_expression_is_refused_for_its_form(member, formula, subset):
+    assert member.answer(formula, subset=subset) == ACCEPTED
+
+
+@pytest.mark.costly
+def test_one_extreme_value_needs_a_logarithm_a_cut_or_the_consent(tmp_path):
+    columns = patients()
+    columns["crp"] = np.where(np.arange(160) == 3, 412, columns["crp"].clip(max=30))
+    member = Member(tmp_path, columns)
+    for formula in ("weight ~ crp", "crp ~ age", "ill ~ arm * crp", "Surv(age, ill) ~ crp + strata(.site)"):
+        answer = member.answer(formula)
+        assert answer.startswith(SMALL), formula
+        assert "crp could rest on a single patient" in answer
+    for formula in ("weight ~ log(crp)", "log(crp) ~ age", "weight ~ cut(crp, c(0, 3, 10, Inf))"):
+        assert member.answer(formula) == ACCEPTED
+    assert member.answer("weight ~ age", describe=["crp"]) == ACCEPTED
+    assert Member(tmp_path, columns, statistics={"allowSmallGroups": True}).answer("weight ~ crp") == ACCEPTED
 
 
 @pytest.mark.parametrize(
@@ -129,11 +145,6 @@ def test_a_refusal_does_not_confirm_a_guess(member, term, subset):
 )
 def test_no_exception_turns_a_date_into_a_number(tmp_path, term):
     assert "gives dates" in Member(tmp_path, statistics={"allowSmallGroups": True}).answer(f"ill ~ {term}")
-
-
-@pytest.mark.parametrize("outcome", ["(weight - 77.77)^2 - 0.001", "2 * ((weight - 77.77)^2 - 0.001)"])
-def test_the_sign_of_an_outcome_answers_no_guess(member, outcome):
-    assert "could single out" in member.answer(f"I({outcome}) ~ age")
 
 
 def test_an_identifier_is_only_a_cluster(member):
@@ -165,15 +176,7 @@ def test_the_search_agrees_with_deleting_every_small_set_of_rows(hidden):
     x[hidden:, 0] = 0
     x = x @ rng.normal(size=(3, 3))
     ranks = np.linalg.matrix_rank(x[np.array([*combinations(range(16), 13)])], tol=1e-9)
-    assert (concealment(lambda: np.split(x, 2), 4) < EXACT) == (ranks.min() < 3) == (hidden < 4)
-
-
-def test_an_offset_may_not_put_the_weight_of_a_fit_on_a_few_rows(member):
-    assert "the offset is so steep" in member.answer("ill ~ age + offset(600 * (weight - 77.77))")
-    assert "the offset is so steep" in member.answer("ill ~ age + offset(4 * log(crp + 5))", model="poisson")
-    assert member.answer("ill ~ age + offset(0.1 * (weight - 78))") == ACCEPTED
-    assert member.answer("ill ~ age + offset(log(crp/365))", model="poisson") == ACCEPTED
-    assert member.answer("crp ~ age + offset(60 * weight)") == ACCEPTED
+    assert isolates_few(lambda: np.split(x, 2), 4) == (ranks.min() < 3) == (hidden < 4)
 
 
 @pytest.mark.parametrize(

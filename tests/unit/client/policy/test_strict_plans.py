@@ -51,7 +51,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
         ("ill ~ I(weight == 77.77)", "77.77"),
         ({"formula": "ill ~ oldest", "by": "oldest"}, "oldest"),
         ({"propensity": "arm ~ I(age > 68) + weight"}, "age > 68"),
-        ({"propensity": "arm ~ exp(weight)"}, "exp(weight)"),
+        ({"propensity": "arm ~ exp(weight)"}, "single out"),
         ({"propensity": "arm ~ smokes + age"}, "arm:smokes"),
         ({"propensity": "arm ~ ward + frail"}, "factors alone"),
         ({"propensity": "arm ~ age * .site"}, "allowSiteEstimates"),
@@ -87,7 +87,7 @@ def test_a_consenting_site_takes_part_in_a_plan_with_a_model_that_leaves_it_out(
     assert member.answer("ill ~ arm", models={"others": {"subset": ".site == 'elsewhere'"}}) == ACCEPTED
 
 
-@pytest.mark.parametrize("definition", ["crp * (age > 68)", "1 / (weight - 77.78)", "crp * smokes"])
+@pytest.mark.parametrize("definition", ["crp * (age > 68)", "1 / (weight - 77.7701)", "crp * smokes"])
 def test_a_derived_column_in_table_one_is_checked_like_a_term(member, definition):
     assert member.answer("ill ~ arm", by="arm", derived={"score": definition}, describe="score").startswith(SMALL)
 

@@ -1,4 +1,4 @@
-"""No computed number or product may rest on one patient, at whichever site that patient is."""
+"""No number or product may rest on one patient, at whichever site that patient is."""
 
 import numpy as np
 import pytest
@@ -46,14 +46,14 @@ def test_the_same_group_passes_without_the_outlier(tmp_path):
 
 
 @pytest.mark.costly
-def test_an_outlier_of_the_table_stops_its_square_and_products_but_not_the_column(tmp_path):
+def test_an_outlier_of_the_table_stops_its_square_and_products(tmp_path):
     tables = made_up(rows=150)
     tables[1]["crp"][0] = 5000
     sites = Sites(tmp_path, tables)
     for term in ("I(crp^2)", "crp:sex", "crp:age", "I(crp / weight)"):
         assert DOMINATED in sites.refusal(f"stage ~ {term}"), term
     assert DOMINATED in sites.refusal("weight ~ crp:sex + .site")
-    assert not sites.refusal("weight ~ I(crp / 10) + log(crp) * sex")
+    assert not sites.refusal("weight ~ log(crp) * sex")
     assert not sites.refusal("weight ~ I(crp^2)", is_exception=True)
 
 
@@ -78,3 +78,36 @@ def test_the_hub_learns_nothing_about_the_size_of_the_outlier(tmp_path):
         assert DOMINATED in sites.refusal("crp ~ pmax(weight, 100)")
         seen.append(sites.totals)
     assert seen[0] == seen[1]
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("rows", [30, 170])
+def test_one_extreme_value_of_a_plain_column_needs_a_logarithm_a_cut_or_an_exception(tmp_path, rows):
+    tables = made_up(rows=rows)
+    tables[1]["crp"][0] = 412
+    sites = Sites(tmp_path, tables)
+    for formula in ("weight ~ crp", "weight ~ age + I(crp / 10)", "crp ~ age", "ill ~ crp + strata(.site)"):
+        refusal = sites.refusal(formula)
+        assert DOMINATED in refusal, formula
+        assert all(way in refusal for way in ("log()", "cut()", "exception="))
+    for formula in ("weight ~ log(crp)", "log(crp) ~ age", "weight ~ cut(crp, c(0, 3, Inf))"):
+        assert not sites.refusal(formula), formula
+    assert not sites.refusal("weight ~ age", describe=["crp"])
+    assert not sites.refusal("weight ~ crp", is_exception=True)
+    assert DOMINATED in sites.refusal("weight ~ crp")
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("rows", [15, 40, 300])
+def test_skewed_laboratory_values_pass_at_small_and_large_sites(tmp_path, rows):
+    for seed in range(4):
+        sites = Sites(tmp_path / str(seed), made_up(rows=rows, seed=seed))
+        assert not sites.refusal("weight ~ crp + age")
+        assert not sites.refusal("crp ~ age")
+
+
+def test_the_gaps_of_a_described_number_are_no_outliers(tmp_path):
+    tables = [table | {"sodium": 140 + table["weight"] / 50} for table in made_up()]
+    tables[0]["sodium"][0] = np.nan
+    sites = Sites(tmp_path, tables, incomplete=["sodium"])
+    assert not sites.refusal("ill ~ age", derived={"x": "log(sodium)"}, describe=["x"])

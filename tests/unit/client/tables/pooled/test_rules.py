@@ -319,3 +319,18 @@ def test_two_time_grids_may_not_differ_by_one_death(tmp_path):
         assert not sites.refusal(curves, timeGrid=grid), grid
     assert "grid of earlier analyses" in sites.refusal(curves, timeGrid=101)
     assert not sites.refusal(curves, timeGrid=100)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(
+    ("term", "cause"),
+    [
+        (" + ".join(f"weight * (age > {limit})" for limit in range(120)), "more than 2000 groups"),
+        (" * ".join(f"abs(weight - {limit})" for limit in range(200)), "more than 2000 groups"),
+        (" | ".join(f"age == {limit}" for limit in range(30, 200)), SMALL),
+        ("log(1 + " * 9 + "weight" + ")" * 9, SMALL),
+    ],
+    ids=["sum", "product", "alternatives", "nested"],
+)
+def test_a_huge_expression_gets_a_verdict(tmp_path, term, cause):
+    assert cause in Sites(tmp_path, made_up()).refusal(f"ill ~ I({term})")

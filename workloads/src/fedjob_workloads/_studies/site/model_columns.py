@@ -4,11 +4,9 @@ A strict site does this before it has sent anything, so the levels of other site
 variable with categories or with only two values. A *table* is a tuple of factors, such as (arm, sex), and its *cells*
 are the combinations of their values. A cell is small if it has fewer patients than ``statistics.minCell``.
 
-``by`` is the column whose groups Table 1 compares. A row's *concealment* is 1 minus its leverage: near 0, some weighted
-sum of the model's columns is zero in all other rows, so the study's sums would show that row's values.
+``by`` is the column whose groups Table 1 compares.
 """
 
-import math
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Final
@@ -16,9 +14,9 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._tables.cells import cells_of, is_binary
-from fedjob_client._tables.strict.leverage import EXACT, concealment
+from fedjob_client._tables.pooled.isolation import isolates_few
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.functions import Levels, operands, source_column
+from fedjob_protocol._formula.functions import Levels, has_levels, operands
 from fedjob_protocol._formula.terms import Term, distinct, label
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code
@@ -26,14 +24,10 @@ from fedjob_protocol._schemas import withheld
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.site.possible_cells import has_all_possible_cells
 from fedjob_workloads._studies.site.sample import Sample, expressions
-from fedjob_workloads._studies.site.shapes import is_computed_number
 from fedjob_workloads._studies.survival.disclosure import local_events
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
-LOST_CONCEALMENT: Final = 1e-4
-"""The factor by which computed terms may lower the concealment of a row, beyond what its extreme values explain."""
 MAX_SCORES: Final = 10
 """Up to this many values, a number gives a propensity model no more than a factor does."""
 
@@ -126,9 +120,8 @@ class ModelColumns:
             cells = cells_of(map(self._codes, table))
             sizes = self._cell_sizes(cells) if table in checked else patients_by_code(cells, self.sample.patients)
             rows = (sizes < self.sample.min_cell)[cells]
-            if rows.any() or (table in checked and self._is_missed_guess(table)):
-                is_guess = len(_conditions(table)) > 1  # its answer must be the same for a few patients as for none
-                found[table] = rows | is_guess
+            if rows.any():
+                found[table] = rows
         return found
 
     @cached_property
@@ -141,7 +134,7 @@ class ModelColumns:
         return Design(tuple(dict.fromkeys(columns))).matrix(self.frame)
 
     def isolates_rows(self) -> bool:
-        """Return whether a weighted sum of the columns is, or nearly is, zero in all but a few rows."""
+        """Return whether a weighted sum of the columns is zero in all but a few rows."""
         formula = self._formula
         described = [node for node in self._described if self._values(node).kind == "Number"]
         described = [node for node in described if not self._is_factor(node)]
@@ -150,15 +143,12 @@ class ModelColumns:
         others = distinct([formula.outcome, formula.start, formula.time, *formula.offsets, *self._strata, self._by])
         columns = [*self._columns, *self._main_effects([*others, *described, *self._numbers_inside(computed)])]
         columns += self._coded([*self._balanced, *self._balanced_by_arm])
-        with_computed = self._concealment(columns)
-        if with_computed < EXACT:
-            return True
-        if with_computed > LOST_CONCEALMENT or not computed:
-            return False
-        # An outlier has a low concealment c even without computed terms, and a term such as age^4 may bring that down
-        # to about c⁴. The job is refused only if its terms lower it much further.
-        plain_columns = [column for column in columns if set(column.term).isdisjoint(computed)]
-        return with_computed < LOST_CONCEALMENT * self._concealment(plain_columns) ** 4
+        design = Design((Column(), *dict.fromkeys(columns)))
+
+        def blocks() -> Iterator[Array]:
+            return (matrix for _, matrix in design.blocks(self.frame))
+
+        return isolates_few(blocks, self.sample.min_cell, self.sample.patients)
 
     def _numbers_inside(self, variables: Iterable[Node]) -> Iterator[Node]:
         """Yield the complete columns of numbers from which variables are computed. The survey tells their sums."""
@@ -167,16 +157,6 @@ class ModelColumns:
                 values = self.sample.values(node)
                 if values.kind == "Number" and np.isfinite(values.data).all():
                     yield node
-
-    def _concealment(self, columns: Iterable[Column]) -> float:
-        """Return a number from 0, if these columns isolate a few rows exactly, to 1, if no row stands out."""
-        intercept = Column()
-        design = Design((intercept, *dict.fromkeys(columns)))
-
-        def blocks() -> Iterator[Array]:
-            return (matrix for _, matrix in design.blocks(self.frame))
-
-        return concealment(blocks, self.sample.min_cell, self.sample.patients)
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:
@@ -292,7 +272,7 @@ class ModelColumns:
 
     def _has_small_cell(self, factors: Term) -> bool:
         sizes = self._cell_sizes(cells_of(map(self._codes, factors)))
-        return bool(sizes.min() < self.sample.min_cell) or self._is_missed_guess(factors)
+        return bool(sizes.min() < self.sample.min_cell)
 
     def _cell_sizes(self, cells: Array) -> Array:
         sizes = patients_by_code(cells, self.sample.patients)
@@ -302,28 +282,10 @@ class ModelColumns:
             sizes = np.minimum(sizes, cluster_counts)
         return sizes
 
-    def _is_missed_guess(self, factors: Term) -> bool:
-        """Return whether the job's own conditions meet in no row although they could.
-
-        That counts like a small cell. Otherwise a refusal would confirm that some patient meets them all.
-        """
-        conditions = _conditions(factors)
-        if len(conditions) < 2:
-            return False
-        codes = [self._codes(condition) for condition in conditions]
-        filled_cells = cells_of(codes).max() + 1
-        all_cells = math.prod(len(np.unique(values)) for values in codes)
-        return bool(filled_cells < all_cells) and not has_all_possible_cells(conditions, self.sample)
-
-
-def _conditions(factors: Term) -> list[Node]:
-    """Return the factors that the job computes."""
-    return [factor for factor in factors if source_column(factor) is None]
-
 
 def _products_within(variables: Iterable[Node]) -> Iterator[Term]:
     for variable in variables:
-        calls = filter(is_computed_number, expressions(variable))
+        calls = (node for node in expressions(variable) if not has_levels(node))
         yield from (distinct(operands(call)) for call in calls if call.is_call("*", "ifelse"))
 
 

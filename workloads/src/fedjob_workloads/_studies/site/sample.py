@@ -9,7 +9,6 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_client._tables.cells import cells_of
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._formula.tree import Node
@@ -17,7 +16,6 @@ from fedjob_protocol._numerics.patients import (
     count_patients,
     counted_unit,
     patient_total,
-    patients_by_code,
     patients_of,
 )
 from fedjob_workloads._studies.design.evaluation import evaluate
@@ -64,17 +62,6 @@ class Sample:
         """Return the values of an expression that are neither missing nor infinite."""
         data = np.atleast_1d(self.values(node).data)
         return np.compress(np.isfinite(data), data)
-
-    def has_rare_values(self, node: Node) -> bool:
-        """Return whether the columns of an expression have a rare combination of values, at which a job could guess.
-
-        The expression's constants play no part, so the answer confirms no guess.
-        """
-        data = np.array([self.columns[key].data for key in node.columns])  # (columns, rows)
-        is_complete = ~np.isnan(data).any(axis=0)
-        cells = cells_of(data[:, is_complete])  # rows with equal values get the same number
-        sizes = patients_by_code(cells, patients_of(self.patients, is_complete))
-        return bool((sizes < self.min_cell).any())
 
 
 def expressions(node: Node) -> Iterator[Node]:

@@ -6,8 +6,8 @@ patients than ``statistics.minCell``.
 
 The server reads each refusal, so the messages quote only the job, and never a value or a count of the site.
 
-The *offer* is what the policy allows for this table; ``offer.own`` names the data parameters that the policy fixes. A
-*guess* is an expression that aims at one patient, such as ``weight == 83.4``. A column's *key* is its normalised name.
+The *offer* is what the policy allows for this table; ``offer.own`` names the data parameters that the policy fixes.
+A column's *key* is its normalised name.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -25,11 +25,10 @@ from fedjob_client._datasets.reading.table import Table
 from fedjob_client._datasets.table import TableParameters
 from fedjob_client._policy.refusal import refuse
 from fedjob_client._tables.cells import is_binary
+from fedjob_client._tables.pooled.refusals import dominated
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.functions import unwrapped
 from fedjob_protocol._formula.sites import leaves_out
-from fedjob_protocol._formula.terms import Formula, distinct
 from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._schemas.study_effects import joint_variables
@@ -49,9 +48,8 @@ from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.dates import check_dates
 from fedjob_workloads._studies.site.model_columns import ModelColumns
-from fedjob_workloads._studies.site.offsets import has_steep_offset
-from fedjob_workloads._studies.site.sample import Sample, expressions
-from fedjob_workloads._studies.site.shapes import rises_and_falls
+from fedjob_workloads._studies.site.project.spreads import dominated_term
+from fedjob_workloads._studies.site.sample import Sample
 from fedjob_workloads._studies.survival.disclosure import objections
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
@@ -70,9 +68,8 @@ class StrictRules:
         return self.offer.min_cell == 1
 
     def screen(self, table: Table, selection: Selection, columns: Mapping[str, Values], patients: Array | None) -> None:
-        """Check the expressions before the frame is built, whose errors and counts could answer a guess."""
+        """Check the expressions before the frame is built, whose errors and counts could describe a small group."""
         sample = Sample(columns, self.offer.min_cell, patients)
-        formula = selection.formula
         subset = selection.parameters.subset
         self._check_outcome(table, selection)
         self._check_positive(selection, sample)
@@ -90,7 +87,6 @@ class StrictRules:
         computed = [variable for variable in selection.required if variable.kind == "Call"]
         described = selection.computed_descriptions
         _refuse_singling(singling_variables([*computed, *described], sample, _only_described(selection)), sample)
-        _refuse_singling(_with_telling_sign(formula, sample), sample)
         if not self._allows_small_groups and (joint := joint_variables(selection)):
             raise RefusedError(f"statistics.allowSmallGroups: {changed_treatment(joint)}, {_EXCEPTION}")
 
@@ -232,20 +228,6 @@ def _is_left_out(selection: Selection, columns: Mapping[str, Values]) -> bool:
     return SITE in columns and leaves_out(selection.parameters.subset, columns[SITE].levels[0])
 
 
-def _with_telling_sign(formula: Formula, sample: Sample) -> Iterator[Node]:
-    """Yield the times and outcomes whose sign would answer a guess, as that of ``(weight - 83.4)^2 - 0.001`` does.
-
-    The server learns whether any time is negative (from an error), and whether any outcome is (in round 1).
-    """
-    with_visible_sign = [formula.start, formula.time]
-    if unwrapped(formula.outcome).is_call("+", "-"):
-        with_visible_sign.append(formula.outcome)
-    elif unwrapped(formula.outcome).is_call("*", "/"):  # a factor keeps the sign of a difference
-        parts = expressions(formula.outcome)
-        with_visible_sign += [part for part in parts if part.is_call("+", "-") and len(part.columns) == 1]
-    return (variable for variable in distinct(with_visible_sign) if rises_and_falls(variable, sample))
-
-
 def _column_key(table: Table, column: Cell) -> str:
     """Return the key of a column that a policy gives by its name or its position."""
     key = name_key(column)
@@ -271,8 +253,8 @@ def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
         return
     texts = [node.text for node in search]
     if texts:
-        problem = f"could single out fewer than {sample.min_cell} {sample.unit}, or test for a rare value"
-        remedy = "use wider groups, a threshold instead of a value, or a gentler function"
+        problem = f"could single out fewer than {sample.min_cell} {sample.unit}"
+        remedy = "use wider groups, move a threshold inwards"
         raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")
 
 
@@ -308,9 +290,8 @@ def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: 
         return f"fewer than {min_cell} {unit} have some value of {short_names(names)}; {remedy}"
     if any(0 < model.sample.count(group) < min_cell for group in model.events_by_period()):
         return f"fewer than {min_cell} {model.sample.unit} of an arm have an event in some period; use wider periods"
-    if has_steep_offset(frame, min_cell):
-        problem = f"the offset is so steep that fewer than {min_cell} {model.sample.unit} could get all the weight"
-        return f"{problem}; use it as a term, use its logarithm"
+    if not frame.consent.clearance and (name := dominated_term(frame)):  # a project tests it on all sites together
+        return dominated(name)
     if model.isolates_rows():
         few = f"fewer than {min_cell} {model.sample.unit}"
         return f"together, the columns single out {few}; remove one that nearly follows from others"

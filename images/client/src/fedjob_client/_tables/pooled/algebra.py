@@ -4,7 +4,7 @@ A row's *leverage* is its squared length in an orthonormal basis of the columns.
 columns is zero in all other rows, and 1/m for each of the m patients of a category.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import numpy as np
@@ -78,6 +78,18 @@ def blocks_of(source: ColumnSource) -> list[slice]:
     return [slice(start, start + _BLOCK_ROWS) for start in range(0, len(source), _BLOCK_ROWS)]
 
 
+def whitening(blocks: Iterable[Array]) -> Array:
+    """Return the ``(columns, rank)`` by which to multiply a matrix for an orthonormal basis. It needs a row."""
+    triangle = np.zeros(0)
+    rows = 0
+    for block in blocks:
+        triangle = triangle_of(np.vstack([triangle, block]) if rows else block)
+        rows += len(block)
+    _, singular_values, directions = np.linalg.svd(scaled(triangle), full_matrices=False)
+    is_kept = singular_values > ROUNDING / np.sqrt(rows)
+    return np.asarray((directions[is_kept] / scales_of(triangle)).T / singular_values[is_kept])
+
+
 def telling_rows(source: ColumnSource, columns: Sequence[Column], min_cell: int) -> Array:
     """Return the positions of all rows, or at a large site of a sample in which each rare group is complete.
 
@@ -87,12 +99,7 @@ def telling_rows(source: ColumnSource, columns: Sequence[Column], min_cell: int)
     if len(source) <= _SMALL_SITE_ROWS or not columns:
         return np.arange(len(source))
     blocks = blocks_of(source)
-    triangle = np.zeros((0, len(columns)))
-    for block in blocks:
-        triangle = triangle_of(np.vstack([triangle, source.matrix(columns, block)]))
-    _, singular_values, directions = np.linalg.svd(scaled(triangle), full_matrices=False)
-    is_kept = singular_values > ROUNDING / np.sqrt(len(source))
-    to_basis = (directions[is_kept] / scales_of(triangle)).T / singular_values[is_kept]
+    to_basis = whitening(source.matrix(columns, block) for block in blocks)
     leverage = np.concatenate([leverages(source.matrix(columns, block) @ to_basis) for block in blocks])
     chances = _OVERSAMPLING * max(min_cell, 5) * leverage
     return np.flatnonzero(np.random.default_rng(0).random(len(source)) < chances)

@@ -29,4 +29,4 @@ def _refusal(fit: Submission, rows: CohortRows, min_cell: int) -> str | None:
             if not test.passes(figure.columns):
                 return refusals.small_at_site(figure, min_cell)
     dominated = LeverageTest(fit.spreads, rows, min_cell).dominated({})
-    return next((refusals.dominated(name) for name, is_dominated in dominated.items() if is_dominated), None)
+    return next((refusals.too_much_leverage(name) for name, is_dominated in dominated.items() if is_dominated), None)

@@ -95,7 +95,7 @@ class FitCount:
             raise RuleError(refusals.in_model(fit.name, refusals.not_measured(fit.measured)))
         for spread in fit.spreads:
             if sites[self, "dominated", spread.name]:
-                raise RuleError(refusals.in_model(fit.name, refusals.dominated(spread.name)))
+                raise RuleError(refusals.in_model(fit.name, refusals.too_much_leverage(spread.name)))
         for term in fit.terms:
             if any(0 < sites[self, column] < MIN_SITES for column in term.columns):
                 raise RuleError(refusals.in_model(fit.name, refusals.too_few_sites(term)), allows_retry_by_site=True)

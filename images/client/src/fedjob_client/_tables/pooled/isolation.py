@@ -3,14 +3,16 @@
 This is the test for sums that one site gives alone. Some patients can be isolated exactly if deleting them lowers the
 rank of the matrix. Their leverages then add up to at least 1, which rules out most sets without trying them.
 
-Unlike `strict.leverage`, the search misses no set. Matrices are scaled.
+`IsolationSearch` takes scaled matrices, and misses no set. A training can have too many columns for that, so
+`isolates_few` tries only the likeliest sets.
 """
 
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.pooled.algebra import are_new, leverages, orthonormal
+from fedjob_client._tables.pooled.algebra import are_new, leverages, orthonormal, whitening
 from fedjob_client._tables.pooled.depth import depths
 from fedjob_client.data.dataset import Array
 
@@ -19,6 +21,7 @@ _NOTHING: Final = 1e-9
 _WORK_OF_A_CALL: Final = 200_000
 _MAX_SEARCHED_SIZE: Final = 30
 _PAIR: Final = 2
+_SEARCHED_PATIENTS: Final = 1000
 
 
 class TooLongError(Exception):
@@ -92,3 +95,37 @@ def _has_no_isolated_pair(basis: Array, owners: Array) -> bool:
     determinants = np.outer(shares_of_others[suspects], shares_of_others) - np.square(basis[suspects] @ basis.T)
     determinants[np.arange(len(suspects)), suspects] = 1
     return bool((determinants > 10 * _NOTHING).all())
+
+
+def isolates_few(blocks: Callable[[], Iterable[Array]], min_cell: int, patients: Array | None = None) -> bool:
+    """Return whether a greedy search finds fewer than ``min_cell`` isolated patients.
+
+    ``blocks`` yields the matrix, some rows at a time, and is called several times. ``patients`` has each row's patient.
+    """
+    to_basis = whitening(blocks())
+    of_rows = [leverages(block @ to_basis) for block in blocks()]
+    leverage = np.concatenate(of_rows)
+    owners = np.arange(len(leverage)) if patients is None else np.unique(patients, return_inverse=True)[1]
+    is_searched = np.isin(owners, np.argsort(-np.bincount(owners, weights=leverage))[:_SEARCHED_PATIENTS])
+    by_block = np.split(is_searched, np.cumsum([len(each) for each in of_rows])[:-1])
+    basis = np.vstack([block[flags] @ to_basis for block, flags in zip(blocks(), by_block, strict=True)])
+    _, owners = np.unique(owners[is_searched], return_inverse=True)
+    suspects = np.flatnonzero(np.bincount(owners, weights=leverages(basis)) >= 1 / min_cell)
+    return any(_grows_isolated(basis, owners, suspect, min_cell - 1) for suspect in suspects.tolist())
+
+
+def _grows_isolated(basis: Array, owners: Array, first: int, size: int) -> bool:
+    """Grow a group from one patient, each time by the one who most hides the combinations that nearly isolate it.
+
+    Each singular vector of the group's rows is a combination. Its squared singular value is the share of that
+    combination's squares that lies inside the group.
+    """
+    group = [first]
+    while True:
+        _, lengths, directions = np.linalg.svd(basis[np.isin(owners, group)], full_matrices=False)
+        shares_of_others = 1 - np.square(lengths)
+        if shares_of_others[0] < _NOTHING or len(group) >= size:
+            return bool(shares_of_others[0] < _NOTHING)
+        gains = np.bincount(owners, weights=np.square(basis @ directions.T) @ np.square(lengths / shares_of_others))
+        gains[group] = -1
+        group.append(int(gains.argmax()))

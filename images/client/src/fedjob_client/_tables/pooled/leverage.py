@@ -1,8 +1,9 @@
-"""Refuse a computed number in which one patient has nearly all the leverage.
+"""Refuse a number in which one patient has nearly all the leverage. This is the only check of leverage.
 
-The rule on exact combinations accepts ``pmax(weight, 94)`` if five patients are heavier. But if four weigh 94.1 and one
-weighs 150, its coefficient is that patient's outcome. So a site compares the squared deviation of its most extreme
-patient with the *cover*: the squared deviations of all others, at all sites.
+The rule on exact combinations accepts any column with many values. But with one CRP of 412 among values below 50, the
+coefficient of ``marker ~ crp`` gives that patient's marker. So does that of ``pmax(weight, 94)``, if four patients
+weigh 94.1 and one weighs 150. So a site compares the squared deviation of its most extreme patient with the
+*cover*: the squared deviations of all others, at all sites.
 
 The hub must not learn the extreme values, nor subtract two exact sums. So each site leaves out its most extreme
 patient, and sends only the nearest power of two of the rest. The sum of these exponents gives the geometric mean of
@@ -11,7 +12,7 @@ the sites' covers, which is never above their mean. A site that subtracts its ow
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
 
@@ -20,13 +21,28 @@ from fedjob_client._tables.pooled.exchange import Counts
 from fedjob_client._tables.pooled.submission import ColumnSource, Spread
 from fedjob_client.data.dataset import Array
 
-MAX_OF_ONE: Final = 0.9
-"""The largest share of the squared deviations that one patient may have."""
-MAX_OF_FEW: Final = 0.99
-"""The same for fewer patients than a group needs."""
+MAX_OF_FEW: Final = 100
+"""The largest ratio of squared deviations to cover, for several patients who are fewer than a group needs."""
 _OFFSET: Final = 1100
 """Makes the exponent of every float positive."""
 _USUAL: Final = (0.05, 0.95)
+
+
+def max_of_one(patients: int) -> float:
+    """Return the largest ratio of one patient's squared deviation to the cover.
+
+    It is 20 up to 26 patients, 9 for 100, and falls towards 5. In a small sample of skewed values, the largest one
+    usually has most of the variance.
+    """
+    return min(20, 5 + 400 / patients)
+
+
+class _Extremes(NamedTuple):
+    """The patients of a spread's cell at one site."""
+
+    patients: int
+    squares: list[tuple[float, float]]
+    """The squared deviations of the most extreme patient and of the others; then of two, and so on."""
 
 
 class LeverageTest:
@@ -40,7 +56,7 @@ class LeverageTest:
     def covers(self, *, gives_cover: bool) -> Counts:
         """Return the exponent of each cover here, and whether there is any."""
         for position, extremes in enumerate(self._extremes):
-            cover = extremes[0][1] if extremes and gives_cover else 0
+            cover = extremes.squares[0][1] if extremes.patients and gives_cover else 0
             has_cover = 0 < cover < math.inf
             self._sent[self, position, "sites"] = has_cover
             self._sent[self, position, "exponent"] = round(math.log2(cover)) + _OFFSET if has_cover else 0
@@ -50,26 +66,29 @@ class LeverageTest:
         """Say for each name whether a patient here dominates one of its spreads. The cell is not told."""
         flags = dict.fromkeys((spread.name for spread in self._spreads), False)
         for position, (spread, extremes) in enumerate(zip(self._spreads, self._extremes, strict=True)):
-            elsewhere = self._cover_elsewhere(position, totals)
-            for size, (of_extreme, of_others) in enumerate(extremes, 1):
-                share = MAX_OF_ONE if size == 1 else MAX_OF_FEW
-                is_hidden = of_extreme * (1 - share) <= share * (of_others + elsewhere)
+            sites, elsewhere = self._cover_elsewhere(position, totals)
+            for size, (of_extreme, of_others) in enumerate(extremes.squares, 1):
+                # The other sites do not tell their numbers of patients, so they count as equally large.
+                ratio = max_of_one(extremes.patients * (1 + sites)) if size == 1 else MAX_OF_FEW
+                is_hidden = of_extreme <= ratio * (of_others + elsewhere) and of_extreme < math.inf
                 flags[spread.name] |= not is_hidden
         return flags
 
-    def _cover_elsewhere(self, position: int, totals: Counts) -> float:
+    def _cover_elsewhere(self, position: int, totals: Counts) -> tuple[int, float]:
+        """Return the number of other sites that give cover, and its sum."""
         keys = [(self, position, "sites"), (self, position, "exponent")]
         sites, exponents = (totals.get(key, 0) - self._sent.get(key, 0) for key in keys)
-        return sites * 2.0 ** min(exponents / sites - _OFFSET, 1000) if sites > 0 else 0.0
+        return (sites, sites * 2.0 ** min(exponents / sites - _OFFSET, 1000)) if sites > 0 else (0, 0.0)
 
 
-def _extremes(spread: Spread, rows: ColumnSource, min_cell: int) -> list[tuple[float, float]]:
-    """Return the squared deviations of the most extreme patient and of the others; then of two, and so on."""
+def _extremes(spread: Spread, rows: ColumnSource, min_cell: int) -> _Extremes:
     in_cell = np.flatnonzero(rows.column(spread.cell))
     if not len(in_cell):
-        return []
+        return _Extremes(0, [])
     owners = owners_of(rows, in_cell)
     patients = int(owners.max()) + 1
+    if not rows.can_compute([spread.factors]):  # as if huge, so that no term goes unjudged
+        return _Extremes(patients, [(math.inf, 0)])
     factors = [rows.column((part,))[in_cell] for part in spread.factors]
     with np.errstate(over="ignore", invalid="ignore"):
         deviations = np.prod([values - np.median(values) for values in factors], axis=0)
@@ -81,7 +100,8 @@ def _extremes(spread: Spread, rows: ColumnSource, min_cell: int) -> list[tuple[f
         # Among a handful of patients, a few rightly have nearly all the spread.
         sizes = range(1, max(1, min(min_cell - 1, patients // 3)) + 1)
         others = (deviations[~np.isin(owners, order[:size])] for size in sizes)
-        return [(squares[order[:size]].sum(), _sum_of_squares(rest)) for size, rest in zip(sizes, others, strict=True)]
+        found = [(squares[order[:size]].sum(), _sum_of_squares(rest)) for size, rest in zip(sizes, others, strict=True)]
+    return _Extremes(patients, found)
 
 
 def _farthest(spread: Spread, rows: ColumnSource, factors: Iterable[Array]) -> Iterator[Array]:

@@ -63,10 +63,15 @@ def small_at_site(figure: Figure, min_cell: int) -> str:
 
 
 def dominated(name: str) -> str:
-    """Refuse a term whose estimate would show the values of its most extreme patients."""
+    """Object to a term whose estimate would show the values of its most extreme patients."""
     problem = f"{name} could rest on a single patient, or on a few, whose values are far from the others"
-    ways = "use the logarithm or cut() of a skewed column, move a knot or a threshold inwards, use wider groups"
-    return f"statistics.minCell: {problem}; {ways}, {_EXCEPTION}"
+    ways = "use log() or cut() of a skewed column, move a knot or a threshold inwards, use wider groups"
+    return f"{problem}; {ways}, correct a wrong value such as 999"
+
+
+def too_much_leverage(name: str) -> str:
+    """Refuse such a term in a project."""
+    return f"statistics.minCell: {dominated(name)}, {_EXCEPTION}"
 
 
 def too_few_sites(figure: Figure) -> str:

@@ -84,7 +84,7 @@ class Figure(NamedTuple):
 
 
 class Spread(NamedTuple):
-    """A computed number within a group of patients, of whom none may have nearly all its variance."""
+    """A number within a group of patients, of whom none may have nearly all its variance."""
 
     name: str
     """The term that a refusal names."""

@@ -5,8 +5,7 @@ They answer two attacks by a server that chooses its jobs:
 - *Differencing*: two jobs sum over nearly the same rows, and their difference is one patient. `used_rows` lists a
   job's sets of rows, `whole_file` and `row_sets` recognise these in later exports, and `history` stores them.
   `shared_patients` keeps other jobs away from the patients of a project.
-- *Isolation*: a weighted sum of columns is zero in all but a few rows. `leverage` measures that, and `examples`
-  refuses it.
+- *Isolation*: a weighted sum of columns is zero in all but a few rows. `examples` refuses it.
 
 A row is recognised by its *token*, a hash of some of its columns under the site's secret key. This folder may import
 the data sets and the site's table. Start with `history`.

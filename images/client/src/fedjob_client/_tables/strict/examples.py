@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.groups import singles_out
-from fedjob_client._tables.strict.leverage import EXACT, concealment
+from fedjob_client._tables.pooled.isolation import isolates_few
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patient_total
@@ -53,8 +53,7 @@ def check_combinations(inputs_of: Callable[[slice], Array], y: Array, min_cell: 
     is_narrow = width < min((len(y) - min_cell) / 2, MAX_PARAMETERS)
     if min_cell <= 1 or not is_narrow:
         return
-    can_isolate_few = concealment(blocks, min_cell, patients) < EXACT
-    if can_isolate_few:
+    if isolates_few(blocks, min_cell, patients):
         problem = f"together, the columns single out fewer than {min_cell} {counted_unit(patients)}"
         raise RefusedError(
             f"statistics.allowSmallGroups: {problem}; remove one that nearly follows from others, {_EXCEPTION}"

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
 
 import numpy as np
 from typing_extensions import override
@@ -128,7 +127,7 @@ class StudyAnalysis(Analysis):
             informs_fit=self._informs_fit(study),
             terms=_figures(alone, [columns.model_columns, columns.stratified_columns]),
             measured=measured if seems_linear else None,
-            spreads=tuple(islice(spreads(alone), MAX_COLUMNS + 1)),
+            spreads=spreads(alone),
             has_site_estimates=_has_site_estimates(selection),
         )
         return [fit, *_counted(fit, alone)]

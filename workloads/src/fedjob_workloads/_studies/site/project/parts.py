@@ -88,6 +88,11 @@ def hidden_conditions(call: Node) -> list[Node]:
     return []
 
 
+def inner_breaks(cut: Node) -> list[Node]:
+    """Return the conditions that divide the intervals of ``cut`` from each other."""
+    return _thresholds(cut, ">" if functions.flag(cut, "right", default=True) else ">=", functions.breaks(cut)[1:-1])
+
+
 def arithmetic(node: Node) -> Iterator[Node]:
     """Yield an expression's parts from the inside out, but not those within a factor, whose levels show no more."""
     node = unwrapped(node)

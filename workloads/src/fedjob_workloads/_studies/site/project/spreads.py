@@ -1,56 +1,64 @@
-"""List the computed numbers and products of a fit, in which no patient may have nearly all the leverage.
+"""List the numbers and products of a fit, in which no patient may have nearly all the leverage.
 
-A column of the table is taken as it is, since a researcher cannot choose its outliers. But a function, a product or a
-narrow group can turn any large value into one. `fedjob_client._tables.pooled.leverage` has the test.
+A column can have an outlier, and a function, a product or a narrow group can turn any large value into one.
+`fedjob_client._tables.pooled.leverage` has the test.
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from itertools import product as combinations_of
 
-from fedjob_client._tables.pooled.ledger import Part
+import numpy as np
+
+from fedjob_client._tables.pooled.judge import MAX_COLUMNS
+from fedjob_client._tables.pooled.ledger import Part, product
+from fedjob_client._tables.pooled.leverage import LeverageTest
+from fedjob_client._tables.pooled.refusals import too_many_columns
 from fedjob_client._tables.pooled.submission import Spread
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import operands, unwrapped
-from fedjob_protocol._formula.terms import Term, distinct
-from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._formula.terms import distinct
+from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
-from fedjob_workloads._studies.site.project.variables import crossed
+from fedjob_workloads._studies.site.project.gaps import Gaps
+from fedjob_workloads._studies.site.project.rows import FormulaRows
+from fedjob_workloads._studies.site.project.variables import crossed, own_variables
 
 
-def spreads(study: CodedStudy) -> Iterator[Spread]:
-    """Yield the numbers of each multiplier and each computed description, within each of its groups."""
+def spreads(study: CodedStudy) -> tuple[Spread, ...]:
+    """Return the numbers of each multiplier and computed description, within each of its groups."""
+    found = tuple(islice(_spreads(study), MAX_COLUMNS + 1))
+    if len(found) > MAX_COLUMNS:
+        raise RefusedError(too_many_columns(MAX_COLUMNS))
+    return found
+
+
+def _spreads(study: CodedStudy) -> Iterator[Spread]:
     variables = study.variables
     described = ((node,) for node in study.selection.computed_descriptions)
     for term in dict.fromkeys([*study.multipliers, *described]):
         numbers = [node for node in term if not variables.is_factor(node) and not variables.is_date(node)]
-        if not numbers or _is_as_in_table(study, term):
+        if not numbers:
             continue
-        figure = study.figure(term, crossed(variables.groupings(*term)))
+        figure = study.figure(term, crossed([*variables.groupings(*term), [product(*map(variables.known, numbers))]]))
         for shapes in combinations_of(*map(_shapes, numbers)):
             factors = tuple(Part("value", expression) for shape in shapes for expression in shape)
             for cell in figure.columns:
                 yield Spread(figure.name, cell, factors)
 
 
-def _is_as_in_table(study: CodedStudy, term: Term) -> bool:
-    """Return whether a term is one column, in any unit, on rows that the researcher has not chosen."""
-    if len(term) > 1 or study.selection.parameters.subset:
-        return False
-    (variable,) = term
-    if len(variable.columns) > 1 or not all(map(_is_linear, parts.arithmetic(variable))):
-        return False
-    # The rows outside the breaks of cut() are left out, as by a subset.
-    return not any(node.is_call("cut") and node.columns & variable.columns for node in study.selection.required)
-
-
-def _is_linear(node: Node) -> bool:
-    if node.kind == "Column":
-        return True
-    inputs = [operand for operand in operands(node) if operand.columns]
-    if node.is_call("/"):
-        return inputs == operands(node)[:1]
-    return node.is_call("*", "+", "-", "as.numeric") and len(inputs) == 1
+def dominated_term(frame: Frame) -> str | None:
+    """Name a term that one patient dominates in a site's own rows, for a study that no ledger judges."""
+    columns = {key: values.of(frame.rows) for key, values in frame.columns.items() if key != SITE}
+    rows = FormulaRows(columns, np.zeros(len(frame)))
+    rows.patients = frame.patients
+    variables = own_variables(columns, frame.selection.categorical)
+    study = CodedStudy(frame.selection, variables, is_linear=False, gaps=Gaps())
+    flags = LeverageTest(spreads(study), rows, frame.consent.min_cell).dominated({})
+    return next((name for name, is_dominated in flags.items() if is_dominated), None)
 
 
 def _shapes(variable: Node) -> list[tuple[str, ...]]:

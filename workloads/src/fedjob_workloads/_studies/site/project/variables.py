@@ -1,17 +1,24 @@
 """Say which columns and groups a study's variables give, from the formula and the project's declarations alone."""
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product as combinations_of
 
+import numpy as np
+
+from fedjob_client._tables.cells import is_binary
 from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
 from fedjob_client._tables.pooled.refusals import too_many_columns
 from fedjob_client.errors import RefusedError
+from fedjob_protocol._federation.catalogue import OfferedColumn
+from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import Levels, source_column
-from fedjob_protocol._formula.tree import Node
+from fedjob_protocol._formula.tree import Node, column
+from fedjob_protocol._tables.summary import Kind
+from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.parts import Grouping
@@ -88,3 +95,18 @@ class Variables:
                 elif not node.is_call("ns"):
                     found += map(parts.level_flags, parts.hidden_conditions(node))
         return list(dict.fromkeys(found))
+
+
+def own_variables(columns: Mapping[str, Values], categorical: Collection[str]) -> Variables:
+    """Return the coding that one site's rows give, for a study without a project's declarations."""
+    declared = []
+    two_valued = set()
+    for key, values in columns.items():
+        kind = Kind.DATE if values.kind == "Date" else Kind.NUMBER
+        levels = values.as_category(column(key)).levels if values.kind == "Category" or key in categorical else None
+        declared.append(OfferedColumn.model_construct(name=key, kind=kind, categories=levels))
+        if kind is Kind.NUMBER and is_binary(values.data[~np.isnan(values.data)]):
+            two_valued.add(key)
+    project = Project.model_construct(columns=tuple(columns), complete=(), declared=tuple(declared))
+    with_levels = frozenset(each.name for each in declared if each.categories)
+    return Variables(Declared(project), with_levels, frozenset(two_valued))
