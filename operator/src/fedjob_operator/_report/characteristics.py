@@ -1,8 +1,8 @@
 """Build Table 1 of a report: for each column of the files, its counts or its mean at each site and overall.
 
-The figures come from the survey. Counts below ``min_count`` are hidden. Totals are true, so further cells are hidden as
-a cover for the small ones. A site may also have withheld a count; the totals of that column are then *partial*, and add
-only the cells that are shown.
+The figures come from the survey. Counts below ``min_count`` are hidden, also a count of 0 for a value, and the mean of
+equal values. Totals are true, so further cells are hidden as a cover. A site may also have withheld a count; the totals
+of that column are then *partial*, and add only the cells that are shown.
 
 A *level* is one value of a column with categories, or with yes and no. A site's summary ``has_rare`` or ``is_masked``
 if it withholds figures of few rows, and ``counted`` is the number of values in its mean. A `BySite` has the summaries
@@ -15,7 +15,14 @@ from fedjob_operator._report.columns import has_levels, is_categorical, name_of,
 from fedjob_operator._report.document import Cell, Row, Variable
 from fedjob_operator._report.numerals import decimals_for_spread
 from fedjob_operator._report.row_counts import sites_of_hidden_size, sum_of_shown
-from fedjob_operator._report.suppression import hidden_cells, min_cell, suppressed, with_cover
+from fedjob_operator._report.suppression import (
+    hidden_cells,
+    is_constant,
+    min_cell,
+    suppressed,
+    telling_zeros,
+    with_cover,
+)
 from fedjob_protocol._survey.totals import ALL_SITES
 from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.level_counts import rows_by_level
@@ -62,9 +69,11 @@ def outcome_of(sites: Sequence[SurveyedSite], *, is_evaluated: bool) -> Variable
 
 
 def rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
-    """Return the names of the sites at which few training rows have some class."""
+    """Return the names of the sites at which few or no training rows have some class."""
     min_count = min_cell(sites)
-    return {site.name for site in sites if _has_small_level(site.summary.outcome, min_count)}
+    column = {site.name: site.summary.outcome for site in sites}
+    classes = len(level_rows(column.values())) if has_levels(column) else 0
+    return {site for site, own in column.items() if _has_small_level(own, min_count) or 0 < len(own.levels) < classes}
 
 
 def _has_small_level(summary: ColumnSummary, min_count: int) -> bool:
@@ -76,22 +85,25 @@ def _variable(column: BySite, sizes: Mapping[str, int], min_count: int, hidden_s
     """Describe one column; ``sizes`` are the training rows by site."""
     if not has_levels(column):
         presence = {site: [sizes[site] - summary.missing, summary.missing] for site, summary in column.items()}
-        _, missing = _rows_with_true_totals(["present", "missing"], presence, min_count)
+        _, missing = _rows_with_true_totals(["present", "missing"], presence, min_count, levels=0)
         return Variable(name=name_of(column), numbers=_means(column, min_count, hidden_sites), missing=missing)
 
     keys = _listed_levels(column, min_count)
     names = [spelling(column, key) for key in keys] + ["missing"]
     exact_counts = _exact_counts(column, keys, sizes)
     if exact_counts is not None:
-        *levels, missing = _rows_with_true_totals(names, exact_counts, min_count)
+        *levels, missing = _rows_with_true_totals(names, exact_counts, min_count, levels=len(keys))
     else:
         shown: dict[str, Sequence[int | None]] = {}
         for site, summary in column.items():
             if site in hidden_sites:
                 shown[site] = [None] * len(names)
             else:
-                shown[site] = suppressed(_sent_counts(summary, keys, sizes[site]), min_count)
+                counts = _sent_counts(summary, keys, sizes[site])
+                shown[site] = suppressed(counts, min_count, telling_zeros(counts[:-1], min_count))
         *levels, missing = _rows_with_partial_totals(names, shown, sizes)
+    if len(levels) == 1 and min_count > 1:  # its name would be the value of every row
+        levels = [Row(name=OTHER, sites=dict.fromkeys(column, Cell()), overall=Cell())]
     return Variable(name=name_of(column), levels=tuple(levels), missing=missing)
 
 
@@ -134,12 +146,19 @@ def _sent_counts(summary: ColumnSummary, keys: Sequence[str], size: int) -> list
     return counts
 
 
-def _rows_with_true_totals(names: Sequence[str], counts: Mapping[str, Sequence[int]], min_count: int) -> Iterator[Row]:
-    """Yield a line for each name. ``counts`` has one count for each name by site, which add up to the site's rows."""
+def _rows_with_true_totals(
+    names: Sequence[str], counts: Mapping[str, Sequence[int]], min_count: int, levels: int
+) -> Iterator[Row]:
+    """Yield a line for each name, of which the first ``levels`` are values.
+
+    ``counts`` has one count for each name by site, which add up to the site's rows.
+    """
     table = list(counts.values())
     sizes = [sum(site_counts) for site_counts in table]
-    totals = suppressed([sum(line) for line in zip(*table, strict=True)], min_count)
-    hidden = hidden_cells(table, min_count)
+    sums = [sum(line) for line in zip(*table, strict=True)]
+    totals = suppressed(sums, min_count, telling_zeros(sums[:levels], min_count))
+    zeros = {(index, line) for index, own in enumerate(table) for line in telling_zeros(own[:levels], min_count)}
+    hidden = hidden_cells(table, min_count, zeros)
     for line, (name, total) in enumerate(zip(names, totals, strict=True)):
         cells = {}
         for index, site in enumerate(counts):
@@ -168,17 +187,17 @@ def _count_cell(count: int | None, rows: int) -> Cell:
 def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row:
     """Return the line of means and standard deviations.
 
-    A site is *sensitive* if its mean would describe only a few rows. The overall mean and those of all other sites
-    would reveal it, so one more site is hidden. Only a site whose values vary can be that cover. Without one, the
-    overall mean leaves the sensitive sites out, unless they have enough rows together.
+    A site is *sensitive* if its mean would describe only a few rows, or be the value of each. The overall mean and
+    those of all other sites would reveal it, so one more site is hidden. Without such a cover, the overall mean leaves
+    the sensitive sites out, unless they have enough rows together.
     """
     sent = {site: summary for site, summary in column.items() if summary.counted and not summary.is_masked}
     sensitive = set()
     possible_covers = {}
     for site, summary in sent.items():
-        if summary.counted < min_count or _has_small_level(summary, min_count):
+        if summary.counted < min_count or _has_small_level(summary, min_count) or _tells_each([summary], min_count):
             sensitive.add(site)
-        elif _varies(summary):
+        else:
             possible_covers[site] = summary.counted
 
     hidden = {*hidden_sites, *sensitive}
@@ -187,7 +206,7 @@ def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row
         hidden |= with_cover(sensitive, possible_covers)
 
     rows_of_tiny_sites = sum(summary.counted for summary in sent.values() if summary.counted < min_count)
-    if possible_covers or rows_of_tiny_sites >= min_count:
+    if possible_covers or (rows_of_tiny_sites >= min_count and not _tells_each(sent.values(), min_count)):
         included = sent
     else:
         included = {site: summary for site, summary in sent.items() if site not in sensitive}
@@ -204,9 +223,8 @@ def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row
     return Row(name="mean (SD)", sites=cells, overall=overall, decimals=decimals)
 
 
-def _varies(summary: ColumnSummary) -> bool:
-    _, deviation = spread([summary])
-    return deviation != 0
+def _tells_each(summaries: Collection[ColumnSummary], min_count: int) -> bool:
+    return min_count > 1 and is_constant(*spread(summaries))
 
 
 def _mean_cell(summaries: Sequence[ColumnSummary], decimals: int, *, is_partial: bool) -> Cell:

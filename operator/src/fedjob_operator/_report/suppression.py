@@ -3,6 +3,9 @@
 Hiding a small count is not enough where the total is shown: with 3, 20 and 40 of 63, a reader would subtract. So
 further cells are hidden as its cover. The literature on disclosure control calls these primary and secondary
 suppression.
+
+A *telling* zero is hidden in the same way: if no patient of a ward lacks a diagnosis, a reader knows that of each.
+Other zeros, such as that of the missing values, say nothing about anybody.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -27,18 +30,35 @@ def min_cell(sites: Sequence[SurveyedSite]) -> int:
 
 
 def is_small(count: float, min_count: int) -> bool:
-    """Return whether a count could identify patients. Zero cannot."""
+    """Return whether a count could identify patients."""
     return 0 < count < min_count
 
 
-def suppressed(counts: Sequence[int | None], min_count: int) -> list[int | None]:
-    """Hide the small ones among counts whose sum is known; ``None`` is a hidden count.
+def telling_zeros(levels: Sequence[int | None], min_count: int) -> set[int]:
+    """Return the indices of the zeros among a group's counts by value. A group without any value has none."""
+    if min_count <= 1 or not any(levels):
+        return set()
+    return {index for index, count in enumerate(levels) if count == 0}
 
-    Zeros and the smallest large count are hidden with them. The hidden counts could then stand in any order, so even
-    a reader who knows this rule cannot work one out. With a ``min_count`` of 5, ``[3, 0, 20, 40]`` becomes
-    ``[None, None, None, 40]``, and ``[0, 20, 40]`` stays.
+
+def is_revealing(levels: Sequence[int], min_count: int) -> bool:
+    """Return whether a group's counts by value have a small one or a telling zero."""
+    return any(is_small(count, min_count) for count in levels) or bool(telling_zeros(levels, min_count))
+
+
+def is_constant(mean: float, deviation: float) -> bool:
+    """Return whether a mean is the value of every row. The sums leave an error of rounding in the deviation."""
+    return deviation <= 1e-7 * abs(mean)
+
+
+def suppressed(counts: Sequence[int | None], min_count: int, zeros: Collection[int] = ()) -> list[int | None]:
+    """Hide the small ones and the telling ``zeros`` among counts whose sum is known; ``None`` is a hidden count.
+
+    All zeros and the smallest large count are hidden with them. The hidden counts could then stand in any order, so
+    even a reader who knows this rule cannot work one out. With a ``min_count`` of 5, ``[3, 0, 20, 40]`` becomes
+    ``[None, None, None, 40]``, and ``[0, 20, 40]`` stays unless its zero is telling.
     """
-    needs_cover = any(count is None or is_small(count, min_count) for count in counts)
+    needs_cover = bool(zeros) or any(count is None or is_small(count, min_count) for count in counts)
     if not needs_cover:
         return list(counts)
     large_counts = [count for count in counts if count is not None and count >= min_count]
@@ -68,8 +88,12 @@ def with_cover(hidden: Collection[str], sizes: Mapping[str, int]) -> set[str]:
     return {*hidden, smallest}
 
 
-def hidden_cells(counts: Sequence[Sequence[int]], min_count: int) -> set[tuple[int, int]]:
+def hidden_cells(
+    counts: Sequence[Sequence[int]], min_count: int, zeros: Collection[tuple[int, int]] = ()
+) -> set[tuple[int, int]]:
     """Return the row and column of each cell to hide in a table whose totals are shown as `suppressed` leaves them.
+
+    ``zeros`` are the cells with a telling zero. A total of 0 is telling if one of its cells is.
 
     A *line* is a row or a column. Lines with a hidden total are hidden as a whole, and count as one line, since their
     sum can be worked out. The other hidden cells are a block in which every line adds up to ``min_count`` or more. So
@@ -81,14 +105,20 @@ def hidden_cells(counts: Sequence[Sequence[int]], min_count: int) -> set[tuple[i
         30  40  80    ->    -   -  80
         50  60  90         50  60  90
     """
-    row_groups = _line_groups(counts, min_count)
-    column_groups = _line_groups(_transposed(counts), min_count)
+    row_groups = _line_groups(counts, min_count, {row for row, _ in zeros})
+    column_groups = _line_groups(_transposed(counts), min_count, {column for _, column in zeros})
 
     def total(rows: Sequence[int], columns: Sequence[int]) -> int:
         return sum(counts[row][column] for row, column in product(rows, columns))
 
     grouped_counts = [[total(rows, columns) for columns in column_groups] for rows in row_groups]
-    block_rows, block_columns = _hidden_block(grouped_counts, min_count)
+    sensitive = set()
+    for (row, rows), (column, columns) in product(enumerate(row_groups), enumerate(column_groups)):
+        count = grouped_counts[row][column]
+        has_telling_zero = any(cell in zeros for cell in product(rows, columns))
+        if is_small(count, min_count) or (count == 0 and has_telling_zero):
+            sensitive.add((row, column))
+    block_rows, block_columns = _hidden_block(grouped_counts, sensitive, min_count)
 
     rows_with_hidden_total = row_groups[0]
     columns_with_hidden_total = column_groups[0]
@@ -103,30 +133,26 @@ def _transposed(table: Sequence[Sequence[int]]) -> list[tuple[int, ...]]:
     return list(zip(*table, strict=True))
 
 
-def _line_groups(lines: Sequence[Sequence[int]], min_count: int) -> list[list[int]]:
+def _line_groups(lines: Sequence[Sequence[int]], min_count: int, with_zeros: Collection[int]) -> list[list[int]]:
     """Group the indices of lines in the order in which they serve as a cover.
 
     The first group has all lines with a hidden total, and may be empty. Each other line follows as a group of one, from
     the smallest total up. Lines whose total is shown as 0 can cover nothing, and are left out.
     """
     totals = [sum(line) for line in lines]
-    shown_totals = suppressed(totals, min_count)
+    shown_totals = suppressed(totals, min_count, [index for index in with_zeros if not totals[index]])
     with_hidden_total = [index for index, total in enumerate(shown_totals) if total is None]
     others = [index for index, total in enumerate(shown_totals) if total]
     others.sort(key=totals.__getitem__)
     return [with_hidden_total] + [[index] for index in others]
 
 
-def _hidden_block(table: Sequence[Sequence[int]], min_count: int) -> tuple[set[int], set[int]]:
-    """Return the rows and columns of a block that has all small cells, grown until none of its lines is small."""
-    rows = set()
-    columns = set()
-    for row, counts in enumerate(table):
-        for column, count in enumerate(counts):
-            if is_small(count, min_count):
-                rows.add(row)
-                columns.add(column)
-
+def _hidden_block(
+    table: Sequence[Sequence[int]], sensitive: Collection[tuple[int, int]], min_count: int
+) -> tuple[set[int], set[int]]:
+    """Return the rows and columns of a block with all ``sensitive`` cells, grown until no line of it is small."""
+    rows = {row for row, _ in sensitive}
+    columns = {column for _, column in sensitive}
     by_column = _transposed(table)
     while True:
         further_column = _next_cover([table[row] for row in sorted(rows)], columns, min_count)

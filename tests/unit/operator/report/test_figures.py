@@ -79,7 +79,8 @@ def site(name, column, classes, **counts):
 def test_table_1_has_true_totals_and_hides_the_cells_that_would_tell_a_small_count(tables):
     tables = [*tables, [20] * 4]
     sites = [site(str(at), category(own[:3], own[3]), [sum(own)]) for at, own in enumerate(tables)]
-    found, sizes, hidden = table_one(sites)[0], row_counts(sites)[0], hidden_cells(tables, 5)
+    zeros = {(i, j) for i, own in enumerate(tables) for j in range(3) if own[j] == 0 and any(own[:3])}
+    found, sizes, hidden = table_one(sites)[0], row_counts(sites)[0], hidden_cells(tables, 5, zeros)
     assert [cell.count for cell in sizes.sites.values()] == suppressed([*map(sum, tables)], 5)
     assert sizes.overall.count == sum(map(sum, tables))
     for j, row in enumerate([*found.levels, found.missing]):
@@ -97,6 +98,17 @@ def test_a_total_is_only_partial_if_a_rare_count_does_not_follow_from_the_survey
     levels = table_one([site("a", own, [40]), site("b", category([30] * 3), [90])])[0].levels
     assert [(row.overall.count, row.overall.is_partial) for row in levels] == [(at, sum(totals) < 130) for at in totals]
     assert levels[2].sites["a"].count is None
+
+
+def test_a_site_without_a_class_has_no_counts_of_classes_and_no_metrics():
+    classes = {"a": [30, 0], "b": [20, 20], "c": [40, 40]}
+    sites = [site(name, category([sum(own)]), own) for name, own in classes.items()]
+    constant, outcome = table_one(sites)
+    assert [(row.name, row.overall.count) for row in constant.levels] == [("(Other)", None)]
+    assert outcome.hidden_sites == {"a", "b"}
+    evaluation = ClientEvaluation.model_construct(examples=30, metrics={"accuracy": 0.8})
+    shown = site_metrics(dict.fromkeys(classes, evaluation), sites, is_binary=False)
+    assert [name for name, metrics in shown.items() if metrics] == ["c"]
 
 
 def test_the_rows_that_metrics_lack_do_not_follow_from_the_total():

@@ -15,7 +15,7 @@ from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.paper.by_arm import arm_table, has_hidden
+from fedjob_workloads._studies.paper.by_arm import arm_table, fixed_variables, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
 from fedjob_workloads._studies.paper.caveats import caveats, conditions
 from fedjob_workloads._studies.paper.curves import group_curves
@@ -66,7 +66,8 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
     failure = None if result.failure is None else names.text(result.failure)
     report = _with_own_survey(report, words)
 
-    arms = without_counts(arm_table(result, words.by, names, min_count), hidden)
+    main_arms = words.main_report.baseline if words.main_report else None
+    arms = without_counts(arm_table(words, min_count), hidden, main_arms)
     events = arms.events.overall.count if arms.events else None
     flow = row_flow(result.flow, events, names, min_count)
     is_total_hidden = not report.project and hides_total(result, min_count)  # a project's other reports have the total
@@ -76,7 +77,8 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
     # These columns are not shown, but they still decide which estimates are hidden.
     status_columns = _status_columns(words, arms)
     arm_variables = tuple(variable for variable in arms.variables if variable.name not in status_columns)
-    site_variables = tuple(variable for variable in by_site if variable.name not in status_columns)
+    unlisted = status_columns | set(map(names.variable, fixed_variables(words)))  # the subset gives these at each site
+    site_variables = tuple(variable for variable in by_site if variable.name not in unlisted)
 
     has_secure_aggregation = bool(report.omissions)
     fields = {

@@ -104,7 +104,7 @@ def _reconciled(
     rows = [_without_sites(line, sensitive) for line in lines]
     covers = sorted((site for site in sizes if site not in sensitive), key=sizes.__getitem__)
     for site in covers:
-        if not any(_is_exposed(row, sizes, min_count) for row in rows):
+        if not any(_is_exposed(row, sizes, min_count, is_level=row is not rows[-1]) for row in rows):
             break
         rows = [_without_sites(row, [site]) for row in rows]
     *figures, missing = rows
@@ -144,8 +144,8 @@ def _without_sites(row: Row, hidden: Collection[str]) -> Row:
     return row.model_copy(update={"sites": sites})
 
 
-def _is_exposed(row: Row, sites_with_values: Collection[str], min_count: int) -> bool:
-    """Return whether the total less the cells that are shown is a single hidden cell, or a small count."""
+def _is_exposed(row: Row, sites_with_values: Collection[str], min_count: int, *, is_level: bool) -> bool:
+    """Return whether the total less the shown cells is a single hidden cell, a small count or a telling zero."""
     total = row.overall
     hidden = [site for site, cell in row.sites.items() if cell.is_hidden and site in sites_with_values]
     total_reveals_nothing = total.is_hidden or total.is_partial or total.count == 0
@@ -153,4 +153,5 @@ def _is_exposed(row: Row, sites_with_values: Collection[str], min_count: int) ->
         return False
     shown_rows = sum(cell.count or 0 for cell in row.sites.values())
     hidden_rows = (total.count or 0) - shown_rows
-    return len(hidden) == 1 or is_small(hidden_rows, min_count)
+    is_telling_zero = is_level and total.count is not None and hidden_rows == 0
+    return len(hidden) == 1 or is_telling_zero or is_small(hidden_rows, min_count)

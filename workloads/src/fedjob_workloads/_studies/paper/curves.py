@@ -23,10 +23,13 @@ def group_curves(result: StudyResult, arms: ArmTable, names: Names, min_count: i
     baseline = result.baseline or TableOne()
     true_sizes: dict[str | None, int] = {group.level: group.rows for group in baseline.groups}
     by = arms.by or ""
-    for curve in survival.curves:
-        name = ALL if curve.group is None else names.level_of(by, curve.group)
-        rows = true_sizes.get(curve.group, result.flow.analysed)
-        if rows < min_count:
+    curves = {ALL if curve.group is None else names.level_of(by, curve.group): curve for curve in survival.curves}
+    has_groups = any(curve.group is not None for curve in survival.curves)
+    for name in dict.fromkeys(
+        [*(arms.rows.groups if has_groups else ()), *curves]
+    ):  # an empty arm looks like a small one
+        curve = curves.get(name)
+        if curve is None or true_sizes.get(curve.group, result.flow.analysed) < min_count:
             yield GroupSurvival(group=name)
             continue
         is_size_shown = _shown_count(arms.rows, name) is not None

@@ -2,6 +2,7 @@
 
 If the main model has 500 rows and one with a further covariate has 498, then 2 patients lack that covariate. The same
 goes for events and arms, for a subgroup against its line in Table 1, and for the sum of subgroups against the whole.
+Nor may a subgroup show that it has all rows of an arm or none, or all events.
 
 The main model shows what it would show alone. Each further one is compared with all that is shown before it. The result
 does not say which rows two models share, so counts are compared unless their subsets plainly exclude each other.
@@ -20,6 +21,7 @@ from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._schemas.study_result import TableOne
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_hidden
+from fedjob_workloads._studies.paper.definitions import columns_of, conditions_of
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
 
@@ -82,14 +84,14 @@ class _Partitions:
 
     def _divisions(self, whole: _Tally, tallies: list[_Tally]) -> Iterator[list[_Tally]]:
         """Yield the parts that may divide a whole: by one column, or into the main subset and other cohorts."""
-        columns = _columns(whole.conditions)
-        narrower = [part for part in tallies if _keys(part) - _keys(whole) and columns <= _columns(part.conditions)]
+        columns = columns_of(whole.conditions)
+        narrower = [part for part in tallies if _keys(part) - _keys(whole) and columns <= columns_of(part.conditions)]
         parts = [part for part in narrower if _may_be_nested(part, whole)]
         by_column: dict[str, list[_Tally]] = {}
         for part in parts:
             is_subgroup = _keys(part) > _keys(self._main)  # it overlaps the main model, so the two are not added
             common = _keys(whole) | _keys(self._main) if is_subgroup else _keys(whole)
-            for column in _columns(node for node in part.conditions if node.key not in common):
+            for column in columns_of(node for node in part.conditions if node.key not in common):
                 by_column.setdefault(column, []).append(part)
         yield from by_column.values()
         yield [part for part in parts if not _keys(part) > _keys(self._main)]
@@ -115,7 +117,7 @@ class ShownCounts:
         self._main = main
         self._report = report
         self._min_count = report.min_cell
-        self._table = arm_table(main.result, main.by, main.names, report.min_cell)
+        self._table = arm_table(main, report.min_cell)
         flow = main.result.flow
         stages = [flow.offered, flow.eligible, *(flow.eligible - rows for rows in flow.missing.values())]
         levels = {
@@ -126,7 +128,7 @@ class ShownCounts:
         }
         self._models = [_Tally(levels | _counts(main))]
         self._shown = [*self._models, *(_Tally({_ROWS: rows}) for rows in stages)]
-        subset = tuple(_conditions(main.settings.subset))
+        subset = tuple(conditions_of(main.settings.subset))
         self._partitions = _Partitions(_Tally(self._models[0].counts, subset), report.min_cell)
         self._partitions.shown.append(_Tally({_ROWS: flow.eligible}, subset))
         if not report.is_total_hidden:
@@ -134,8 +136,8 @@ class ShownCounts:
 
     def add(self, model: Wording) -> frozenset[Counts]:
         """Return the kinds of count that a further model must hide, and remember the others."""
-        inherited = {node.key for node in _conditions(self._main.settings.subset)}
-        subset = tuple(_conditions(model.settings.subset))
+        inherited = {node.key for node in conditions_of(self._main.settings.subset)}
+        subset = tuple(conditions_of(model.settings.subset))
         conditions = tuple(node for node in subset if node.key not in inherited)
         tally = _Tally(_counts(model), conditions)
         eligible = _Tally({_ROWS: model.result.flow.eligible}, conditions)
@@ -143,6 +145,8 @@ class ShownCounts:
 
         hidden = set(self._revealing(tally, others))
         hidden.update(self._partitions.revealing(_Tally(tally.counts, subset)))
+        if conditions and self._min_count > 1 and inherited <= {node.key for node in subset}:
+            hidden.update(self._telling_zeros(model, tally))
         if any(self._partitions.revealing(_Tally(eligible.counts, subset))):
             hidden.add("exclusions")
         if conditions or tally.counts != _counts(self._main):
@@ -164,8 +168,8 @@ class ShownCounts:
 
     def _revealing(self, tally: _Tally, others: list[_Tally]) -> Iterator[Counts]:
         """Yield the kind of each count that is small, or nearly another one, alone or with other subgroups."""
-        columns = _columns(tally.conditions)
-        siblings = [other for other in others if columns & _columns(other.conditions)]
+        columns = columns_of(tally.conditions)
+        siblings = [other for other in others if columns & columns_of(other.conditions)]
         siblings = [other for other in siblings if other.conditions != tally.conditions]
         comparable = [other for other in others if _may_be_nested(tally, other)]
         repeated = {
@@ -181,9 +185,31 @@ class ShownCounts:
             if any(is_small(rows, self._min_count) for rows in (count, *differences, *remainders)):
                 yield cell.kind
 
+    def _telling_zeros(self, model: Wording, subgroup: _Tally) -> Iterator[Counts]:
+        """Yield the kind of each count by which a whole group of the main model lies within a subgroup or outside."""
+        main = self._main
+        whole = _counts(main)
+        own = subgroup.counts
+        columns = columns_of(subgroup.conditions)
+        if own[_ROWS] == whole[_ROWS]:
+            return
+        has_same_arms = model.by == main.by and any(cell.kind == "arms" for cell in own)
+        compares_arms = has_same_arms and not columns & columns_of([main.selection.by])
+        has_same_events = (
+            model.formula.outcome.key == main.formula.outcome.key and model.result.events == main.result.events
+        )
+        compares_events = has_same_events and not columns & columns_of([main.formula.outcome])
+        for cell, count in whole.items():
+            if cell.kind == "arms" and compares_arms and own.get(cell, 0) in (0, count):
+                yield "arms"
+            elif cell.kind in ("events", "events by arm") and compares_events and own.get(cell) == count:
+                rows = _Cell("arms", cell.variable, cell.level) if cell.variable else _ROWS
+                if own[rows] != whole[rows]:  # so the other rows all have the event, or all lack it
+                    yield cell.kind
+
     def _described(self, nodes: Iterable[Node | None]) -> list[ArmVariable]:
         """Return the variables of Table 1 that share a column with some expressions."""
-        columns = _columns(nodes)
+        columns = columns_of(nodes)
         variables = (node for node in self._main.selection.variables if node.columns & columns)
         names = {self._main.names.variable(label((node,))) for node in variables}
         return [variable for variable in self._table.variables if variable.name in names]
@@ -194,7 +220,7 @@ class ShownCounts:
         for variable in self._described(tally.conditions):
             lines = [_line(row, by, "rows", "arms") for row in variable.levels]
             yield from _unless_repeated(lines, tally)
-        if _columns(tally.conditions) & _columns([self._main.selection.by]):
+        if columns_of(tally.conditions) & columns_of([self._main.selection.by]):
             sizes = filter(None, (cell.count for cell in self._table.rows.groups.values()))
             yield from _unless_repeated([_Tally({_ROWS: rows}) for rows in sizes], tally)
         for variable in self._described([model.formula.outcome]):
@@ -213,7 +239,7 @@ class ShownCounts:
                 yield "rows" if row.overall == HIDDEN_CELL else "arms"
         if any(row.overall == HIDDEN_CELL for row in _count_rows(self._described([model.selection.by]))):
             yield "arms"
-        splits_arms = bool(_columns(conditions) & _columns([self._main.selection.by]))
+        splits_arms = bool(columns_of(conditions) & columns_of([self._main.selection.by]))
         if has_hidden(table.rows):
             yield "rows" if splits_arms else "arms"
         outcomes = _count_rows(self._described([model.formula.outcome]))
@@ -224,7 +250,7 @@ class ShownCounts:
         flow = self._report.flow
         if flow is None or flow.offered is None or flow.joins_exclusions or None in flow.missing.values():
             yield "exclusions"
-        if SITE in _columns(conditions):
+        if SITE in columns_of(conditions):
             sizes = self._main.client_rows.values()
             if any(is_small(rows, self._min_count) for rows in sizes):
                 yield "rows"
@@ -232,11 +258,13 @@ class ShownCounts:
                 yield from ("events", "arms")
 
 
-def without_counts(table: ArmTable, hidden: frozenset[Counts]) -> ArmTable:
-    """Return the rows and events by arm, without the hidden kinds."""
+def without_counts(table: ArmTable, hidden: frozenset[Counts], main: ArmTable | None) -> ArmTable:
+    """Return the rows and events by arm, without the hidden kinds. An arm without rows is hidden like the rest."""
+    lists_main_arms = main is not None and table.by is not None and main.by == table.by and "arms" in hidden
+    arms = [*(main.rows.groups if main and lists_main_arms else ()), *table.rows.groups]
 
     def line(row: ArmRow, overall: Counts, by_arm: Counts) -> ArmRow:
-        groups = dict.fromkeys(row.groups, HIDDEN_CELL) if by_arm in hidden else row.groups
+        groups = dict.fromkeys(arms, HIDDEN_CELL) if by_arm in hidden else row.groups
         return ArmRow(name=row.name, groups=groups, overall=HIDDEN_CELL if overall in hidden else row.overall)
 
     events = line(table.events, "events", "events by arm") if table.events else None
@@ -275,25 +303,6 @@ def _unless_repeated(lines: list[_Tally], tally: _Tally) -> list[_Tally]:
     return [] if is_repeated else lines
 
 
-def _conditions(subset: Node | None) -> list[Node]:
-    """Split a subset at each ``&``."""
-    if subset is None:
-        return []
-    node = unwrapped(subset)
-    if node.is_call("&"):
-        return [condition for argument in node.arguments for condition in _conditions(argument)]
-    return [node]
-
-
-def _columns(nodes: Iterable[Node | None]) -> set[str]:
-    columns: set[str] = set()
-    for node in filter(None, nodes):
-        columns |= node.columns
-        if any(part.is_constant(SITE) for part in node.walk()):
-            columns.add(SITE)
-    return columns
-
-
 def _may_be_nested(first: _Tally, second: _Tally) -> bool:
     """Return whether one set of rows may lie within the other, so that their differences count patients."""
     if not first.conditions or not second.conditions:
@@ -317,4 +326,4 @@ def _excludes(one: Node, other: Node) -> bool:
     if values[0].key == values[1].key:
         return {one.name, other.name} in _OPPOSITES
     is_written_alike = value_key(values[0].text.strip("\"'")) == value_key(values[1].text.strip("\"'"))
-    return one.name == other.name == "==" and not _columns(values) and not is_written_alike
+    return one.name == other.name == "==" and not columns_of(values) and not is_written_alike

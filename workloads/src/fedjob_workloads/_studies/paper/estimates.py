@@ -1,7 +1,7 @@
 """Copy a study's estimates into its report, with names, intervals and p values.
 
 An adjusted estimate is always shown. A crude one restates the table of its variable against the outcome, and is hidden
-if that table has a count below ``min_count``.
+if that table has a count below ``min_count``, even 0.
 """
 
 import math
@@ -10,11 +10,12 @@ from typing import Any, Final
 
 from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
-from fedjob_operator._report.suppression import is_small
+from fedjob_operator._report.suppression import is_revealing, is_small
 from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_result import Coefficient as StoredCoefficient
 from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
 from fedjob_protocol.declaration import Link
+from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 
@@ -88,9 +89,9 @@ def crude_estimates(
         effects = {term.parts[0]: term.crude for term in terms if term.crude}
         first_part = next(iter(effects))
         key = first_part.column or variable
-        is_revealing = key in hidden or _has_small_cell(result, effects, sizes.get(key, {}), min_count)
+        must_hide = key in hidden or _has_small_cell(result, effects, sizes.get(key, {}), min_count)
         is_shown_as_adjusted = all(term.crude == term.adjusted for term in terms)
-        if is_revealing and not is_shown_as_adjusted:
+        if must_hide and not is_shown_as_adjusted:
             effects = dict.fromkeys(effects, _HIDDEN_EFFECT)
         for part, effect in effects.items():
             yield coefficient([part], effect, names)
@@ -121,11 +122,11 @@ def _has_small_cell(
     if events is None or not are_all_known:
         # The variance of a log odds ratio is 1/a + 1/b + 1/c + 1/d, so one above 1/min_count may have a small cell.
         variances = [(effect.standard_error or 0) ** 2 for effect in effects.values()]
-        return any(variance * min_count > 1 for variance in variances)
+        has_empty_cell = min_count > 1 and any(effect.reason == SEPARATED for effect in effects.values())
+        return has_empty_cell or any(variance * min_count > 1 for variance in variances)
 
     by_level = zip(_events_by_level(family.link, shifts, sizes, events), sizes.values(), strict=True)
-    smaller_cells = [min(with_event, rows - with_event) for with_event, rows in by_level]
-    return any(is_small(round(cell), min_count) for cell in smaller_cells)
+    return any(is_revealing([round(own), rows - round(own)], min_count) for own, rows in by_level)
 
 
 def _events_by_level(
@@ -159,8 +160,8 @@ def site_effects(stored: Heterogeneity, names: Names, hidden: Collection[str]) -
     parts = stored.parts
     sites = []
     for site in stored.sites:
-        has_estimate = not site.effect.reason
-        must_hide = names.site(site.client) in hidden and has_estimate
+        tells_counts = site.effect.reason in (None, SEPARATED)  # separation means that a cell is empty
+        must_hide = names.site(site.client) in hidden and tells_counts
         sites.append(SiteEffect(client=site.client, effect=_HIDDEN_EFFECT) if must_hide else site)
     is_unchanged = sites == list(stored.sites)
     shown = stored if is_unchanged else meta_analysis(parts, sites)

@@ -15,10 +15,19 @@ from fedjob_operator._report.columns import has_levels, is_categorical, name_of,
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.functions import source_column
 from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import HypothesisTest, Part, StudyResult, term_name, with_site_names
+from fedjob_protocol._schemas.study_result import (
+    HypothesisTest,
+    Part,
+    StudyResult,
+    TableOne,
+    term_name,
+    with_site_names,
+)
 from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
+from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._studies.paper.definitions import is_fixed
 from fedjob_workloads._studies.paper.labels import labels_of
 
 _WORDS: Final = {NO: "no", YES: "yes"}
@@ -56,6 +65,8 @@ class Names:
         """The values of each column in Table 1. A project's survey does not tell them."""
         if settings.main.by and result.baseline:
             self._described_levels[name_key(settings.main.by)] = tuple(arm.level for arm in result.baseline.groups)
+        self._unnamed_groups = None if main else _with_telling_name(settings, baseline)
+        """The key of ``by``, if it has a single group. Its name would be the value of every row."""
         self._factors = self._factor_names(parts)
         """The column's name for each label such as ``factor(arm)``."""
         self._term_names = {term_name([part]): self.term([part]) for part in parts if part.level is not None}
@@ -106,7 +117,7 @@ class Names:
     def level_of(self, label: str, key: str) -> str:
         """Spell a value of a variable as the files do."""
         name = name_key(self.shown(label))
-        return self.level(self._derived.get(name, name), key)
+        return OTHER if name == self._unnamed_groups else self.level(self._derived.get(name, name), key)
 
     def test(self, test: HypothesisTest) -> HypothesisTest:
         """Return the test of a term, named ``arm:age`` in place of ``factor(arm):age``."""
@@ -176,3 +187,10 @@ class Names:
         if part.reference is not None:
             fields["reference"] = self.level(part.column, part.reference)
         return part.model_copy(update=fields)
+
+
+def _with_telling_name(settings: StudyParameters, baseline: TableOne | None) -> str | None:
+    by = settings.main.by
+    if by is None or baseline is None or len(baseline.groups) != 1:
+        return None
+    return None if is_fixed(settings.main.variable(by), [settings.main.subset]) else name_key(by)

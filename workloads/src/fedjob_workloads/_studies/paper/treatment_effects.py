@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN
+from fedjob_operator._report.suppression import is_revealing
 from fedjob_protocol._schemas.study_effects import Comparison, TreatmentEffects
 from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.wire import Answer
@@ -175,19 +176,22 @@ class ShownEffects:
 
     @property
     def _table_has_few_events(self) -> bool:
-        """True if the table by arm hides the events, since a group has few rows with or without one."""
+        """True if the table by arm hides the events, since a group has few or no rows with or without one."""
         table = self.paper.baseline
         true = self.words.result.baseline
         if not table or not table.events or not true or not has_hidden(table.events):
             return False
         groups = [(self.words.result.flow.analysed, true.events), *((each.rows, each.events) for each in true.groups)]
-        return any(events and 0 < min(events, rows - events) < self.paper.min_cell for rows, events in groups)
+        counts = ([events, rows - events] for rows, events in groups if events is not None)
+        return any(is_revealing(each, self.paper.min_cell) for each in counts)
 
     def _count_behind(self, mean: Effect) -> float:
         """Return the smallest count that a reader could work out from a mean and its error."""
         fit = self.words.result.regression
-        if mean.estimate is None or not mean.standard_error or fit is None:
+        if mean.estimate is None or mean.standard_error is None or fit is None:
             return math.inf
+        if not mean.standard_error:  # all rows have the same outcome
+            return 0
         variance = mean.standard_error**2
         if self.has_risks:
             rows = mean.estimate * (1 - mean.estimate) / variance

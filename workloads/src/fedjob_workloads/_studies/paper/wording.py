@@ -6,6 +6,7 @@ columns and values as the sites' files do.
 
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -13,8 +14,9 @@ from typing import Final
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._formula.functions import unwrapped
+from fedjob_protocol._formula.parser import parse
 from fedjob_protocol._formula.terms import Formula, label
-from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_result import StudyResult
@@ -70,6 +72,15 @@ class Wording:
     def by(self) -> str | None:
         """The variable whose groups are the arms."""
         return label((self.selection.by,)) if self.selection.by else None
+
+    @cached_property
+    def subsets(self) -> tuple[Node | None, ...]:
+        """The conditions that all analysed rows meet: the model's own, and that of its project's sample."""
+        samples = (site.summary.sample for site in self.job_results.survey.sites)
+        of_project = next((sample.subset for sample in samples if sample), None)
+        with suppress(FormulaError):  # a site may have shortened a long one
+            return self.settings.subset, parse(of_project) if of_project else None
+        return (self.settings.subset,)
 
     @property
     def title(self) -> str:

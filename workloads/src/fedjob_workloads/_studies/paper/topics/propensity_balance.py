@@ -1,15 +1,16 @@
 """Report how alike the arms are before and after weighting, as a table and as a plot of standardised differences.
 
-A share times the size of its arm is a count. If one is small, the whole variable shows only its rounded difference
-after weighting, since its other levels would reveal that count. A plan's model with other rows than the main one shows
-only rounded differences, since its counts could be subtracted from those of Table 1. ``stored`` has the true figures.
+A share times the size of its arm is a count. If one is small or 0, the whole variable shows only its rounded
+difference after weighting, since its other levels would reveal that count. A plan's model with other rows than the main
+one shows only rounded differences, since its counts could be subtracted from those of Table 1. ``stored`` has the true
+figures.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._report.numerals import count_text, decimals_for_spread, number_text
-from fedjob_operator._report.suppression import is_small
+from fedjob_operator._report.suppression import is_constant, is_revealing
 from fedjob_protocol._schemas.study_propensity import CovariateBalance, Propensity
 from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer
@@ -95,14 +96,24 @@ def _rounded(difference: float | None) -> float | None:
 
 
 def _tells_small_count(column: CovariateBalance, stored: Propensity, min_count: int) -> bool:
-    for arm, mean, deviation in zip(stored.arms, column.before, column.deviations, strict=True):
+    for index, (arm, mean, deviation) in enumerate(zip(stored.arms, column.before, column.deviations, strict=True)):
         if column.is_binary:
-            rarer = round(arm.rows * min(mean, 1 - mean))
-            if is_small(rarer, min_count):
+            # The reference of a factor has no column, but the rows that its levels leave.
+            levels = [each for each in stored.balance if _factor_of(each) == _factor_of(column)]
+            counts = [round(arm.rows * each.before[index]) for each in (levels if _factor_of(column) else [column])]
+            if is_revealing([*counts, arm.rows - sum(counts)], min_count):
                 return True
-        elif tells_small_count(arm.rows, mean, deviation, min_count):
+        elif tells_small_count(arm.rows, mean, deviation, min_count) or (
+            min_count > 1 and is_constant(mean, deviation)
+        ):
             return True
     return False
+
+
+def _factor_of(column: CovariateBalance) -> str | None:
+    """Return the variable of a column that stands for one level, and is compared with a reference."""
+    part, *others = column.parts
+    return part.variable if part.reference is not None and not others else None
 
 
 def _decimals(column: CovariateBalance) -> int:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from fedjob_operator._report.numerals import number_text, short_text
-from fedjob_operator._report.suppression import is_small
+from fedjob_operator._report.suppression import is_revealing
 from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_protocol._schemas.study_validation import (
     APPARENT,
@@ -146,8 +146,8 @@ def _publishable(results: Sequence[Performance], words: Wording, report: Paper) 
     """Hide the results with a small count. Sites are hidden together, or one would follow from the others."""
 
     def has_small_count(result: Performance) -> bool:
-        counts = (result.total.events, result.total.others) if result.total else ()
-        return any(is_small(count, report.min_cell) for count in counts)
+        counts = (round(result.total.events), round(result.total.others)) if result.total else ()
+        return is_revealing(counts, report.min_cell)
 
     flow = report.flow
     hides_totals = flow is None or flow.analysed is None or (bool(words.result.events) and flow.events is None)
