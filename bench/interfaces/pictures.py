@@ -23,7 +23,7 @@ def main() -> None:
         folder = Path(name)
         example = str(ROOT / "examples/01-minimal.yaml")
         subprocess.run([FEDJOB, "run", example], cwd=folder, check=True, stdout=subprocess.DEVNULL)
-        photograph(["runs/minimal"], folder, ROOT / "docs/pictures/page.png", "1200,860")
+        photograph(["runs/minimal"], folder, ROOT / "docs/pictures/page.png", "1200,890")
 
 
 def photograph(runs: list[str], folder: Path, picture: Path, size: str) -> None:
