@@ -67,12 +67,11 @@ spec:
                 required:
                 - name
               behindProxy:
-                description: A proxy terminates the sites' TLS with its own certificate, and calls the hub with TLS. Default
-                  false.
+                description: A Gateway or proxy terminates the sites' TLS, and calls the hub with TLS. Default false.
                 type: boolean
                 default: false
               plain:
-                description: A Gateway or Ingress terminates the sites' TLS, and calls the hub without TLS. Default false.
+                description: The same as `behindProxy`, since pods always use TLS. Default false.
                 type: boolean
                 default: false
               insecure:
@@ -184,11 +183,11 @@ spec:
               reason: FieldValueInvalid
               fieldPath: .url
             - rule: self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy
-              message: has a path; remove it, or set plain or behindProxy if a proxy takes it off
+              message: has a path; remove it, or set behindProxy if a proxy takes it off
               reason: FieldValueInvalid
               fieldPath: .url
-            - rule: '!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith(''https://''))'
-              message: the hub serves no TLS with plain or an http:// url; give the certificate to your Gateway
+            - rule: '!has(self.tlsSecretRef) || self.url.startsWith(''https://'')'
+              message: the hub serves no TLS with an http:// url; use https://
               reason: FieldValueForbidden
               fieldPath: .tlsSecretRef
             - rule: self.storage == oldSelf.storage

@@ -144,7 +144,7 @@ crds:
   adopt: false
 
 metrics:
-  # Create a Service for the operator's metrics. The pods of jobs also serve metrics on port 9090.
+  # Create a Service for the operator's metrics. The pods of jobs also serve metrics on port 9090, with HTTPS.
   service: true
   # Prometheus Operator: scrape the operator.
   serviceMonitor: {enabled: false, interval: 30s, labels: {}}

@@ -29,12 +29,12 @@ _RULES: Final = {
         ),
         Validation(
             rule="self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy",
-            message="has a path; remove it, or set plain or behindProxy if a proxy takes it off",
+            message="has a path; remove it, or set behindProxy if a proxy takes it off",
             field=".url",
         ),
         Validation(
-            rule="!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith('https://'))",
-            message="the hub serves no TLS with plain or an http:// url; give the certificate to your Gateway",
+            rule="!has(self.tlsSecretRef) || self.url.startsWith('https://')",
+            message="the hub serves no TLS with an http:// url; use https://",
             field=".tlsSecretRef",
             reason=FORBIDDEN,
         ),

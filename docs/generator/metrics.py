@@ -34,8 +34,8 @@ def metrics() -> str:
         "This page lists the Prometheus metrics of the operator, the aggregators and the clients. [Monitoring and "
         "alerts](../operate/monitoring.md) shows how to collect them. For the metrics of a model, such as its "
         "accuracy, see [Evaluation](../training/jobs.md).",
-        "On a cluster, every pod serves its metrics at `:9090/metrics`. Elsewhere, set `--metrics-port`. No token is "
-        "required. On Linux, there are also the standard metrics of a process, such as "
+        "On a cluster, every pod serves its metrics with HTTPS at `:9090/metrics`. Elsewhere, set `--metrics-port`. "
+        "No token is required. On Linux, there are also the standard metrics of a process, such as "
         "`process_resident_memory_bytes`.",
         "The operator has metrics for each unfinished job. The metrics of aggregators and clients have no label for "
         "the job, so the Helm chart's PodMonitor adds the labels `job_name`, `role` and `index`.",

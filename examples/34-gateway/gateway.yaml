@@ -24,3 +24,14 @@ spec:
   rules:
   - backendRefs: [{name: external-aggregator, port: 9000}]
     timeouts: {request: 0s}      # no limit: members wait up to 25 s for a task, and uploads may take longer
+---
+# The aggregator serves only HTTPS. docs/concepts/security.md shows how to save the job's ca.crt. Then run:
+#   kubectl create configmap federation-authority --from-file ca.crt
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: federation}
+spec:
+  targetRefs: [{group: "", kind: Service, name: external-aggregator}]
+  validation:
+    hostname: aggregator.fedjob.internal
+    caCertificateRefs: [{group: "", kind: ConfigMap, name: federation-authority}]

@@ -5,4 +5,4 @@ metadata: {name: heart}
 spec:
   url: https://heart.example.org
   members: [north, south, east, west]
-  plain: true                    # the Gateway ends the sites' TLS
+  behindProxy: true              # the Gateway ends the sites' TLS

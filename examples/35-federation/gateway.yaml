@@ -20,3 +20,13 @@ spec:
   rules:
   - backendRefs: [{name: heart-hub, port: 9443}]
     timeouts: {request: 0s}      # no limit: sites keep a request open while they wait
+---
+# The hub serves only HTTPS. The ConfigMap has its status.hub.authority under the key ca.crt.
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: heart}
+spec:
+  targetRefs: [{group: "", kind: Service, name: heart-hub}]
+  validation:
+    hostname: heart.example.org
+    caCertificateRefs: [{group: "", kind: ConfigMap, name: heart-authority}]

@@ -19,7 +19,7 @@ from tests.support.cluster.hubs import EXAMPLE, a_federation
         ({"url": "https://example.org/heart"}, "has a path"),
         ({"members": ["north", "north"]}, "Duplicate"),
         ({"members": ["St. Mary"]}, "spec.members[0]"),
-        ({"plain": True, "tlsSecretRef": {"name": "public"}}, "spec.tlsSecretRef"),
+        ({"url": "http://hub", "insecure": True, "tlsSecretRef": {"name": "public"}}, "spec.tlsSecretRef"),
         ({"service": {"nodePort": 30443}}, "spec.service.nodePort"),
     ],
 )

@@ -9,6 +9,7 @@ import yaml
 
 import fedjob
 from fedjob._cluster import client
+from fedjob._cluster.doctor import check_cluster
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.privacy import dropped_privacy
 from tests.api.test_crd_every_field import SCHEMA, disagreements, field_paths, full, with_another, without
@@ -18,6 +19,7 @@ from tests.support.cluster.apiserver import ApiServer, find_assets
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.operators import Operators
 from tests.support.repository import ROOT
+from tests.support.waiting import wait_until
 from tests.support.weighting import NEEDS_STATEMENT, masked
 from tests.unit.operator.api_samples import document
 
@@ -100,14 +102,23 @@ def test_submit_creates_no_job_under_an_older_crd(old_server, tmp_path, monkeypa
     assert old_server.request("GET", JOBS).ok()["items"] == []
 
 
-def test_the_operator_starts_no_pod_for_a_job_that_lost_it(old_server, tmp_path):
+def test_the_operator_waits_for_the_new_crd_and_then_starts_no_pod_for_a_job_that_lost_it(old_server, tmp_path):
     old_server.create_namespace("lost")
     (file := tmp_path / "job.json").write_text(json.dumps(document(privacy=SUMS)), encoding="utf-8")
     assert 'unknown field "spec.privacy"' in old_server.kubectl("apply", "-n", "lost", "-f", file).stderr
     assert old_server.kubectl("apply", "-n", "lost", "--validate=false", "-f", file).returncode == 0
+    findings = check_cluster(client.Cluster(kubeconfig=str(old_server.kubeconfig(tmp_path / "config"))))
+    assert any(finding.found.endswith("would drop spec.privacy") and finding.remedy for finding in findings)
     with closing(Cluster(old_server, tmp_path)) as cluster, closing(Operators(cluster, tmp_path)) as operators:
         assert "privacy" not in cluster.job("lost", "job")["spec"]
-        operators.start("lost")
+        operator = operators.start("lost", wait=False)
+        wait_until(lambda: "would drop spec.privacy; upgrade the chart" in operator.log(), operator.log)
+        status, answer = operator.probe("/readyz")
+        assert (status, "kubectl apply" in answer["message"]) == (500, True)
+        assert "status" not in cluster.job("lost", "job")
+
+        old_server.apply(ROOT / "crds")
+        operator.until_ready()
         cluster.until_reason("lost", "job", "InvalidSpec")
         assert "the cluster dropped it" in cluster.status("lost", "job")["message"]
         assert cluster.pods("lost", "job") == []

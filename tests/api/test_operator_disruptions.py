@@ -1,14 +1,8 @@
 """Pods that the cluster takes away cost a job nothing, also across operators; a pod's own limit does."""
 
-import pytest
-import yaml
-
-from tests.api.test_operator_faults import CRD, replace_version
 from tests.support.cluster.access import path
 from tests.support.cluster.jobs import a_steered_job, hold, release
 from tests.support.cluster.operators import tracebacks
-from tests.support.kubectl import CommandError, command
-from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
 
 STRICT = {"clients": 1, "group": {"backoffLimit": 0}, "roundPolicy": {"maxAttempts": 1, "onQuorumLoss": "Fail"}}
@@ -58,34 +52,3 @@ def test_an_eviction_for_the_pods_own_limit_counts(cluster, operator, namespace,
     status = cluster.until(namespace, "j", lambda status: status["clients"]["lost"] and status, "the lost client")
     assert (status["reason"], stops(status)) == ("Evicted", [(0, "Evicted", True)])
     assert "raise its emptyDir.sizeLimit in the template (given up)" in status["message"]
-
-
-@pytest.fixture
-def released_crd(cluster):
-    """The CRD of 0.2.0, which drops the tallies from every status."""
-    commit = (ROOT / "tests/released/0.2.0/commit").read_text(encoding="utf-8").strip()
-    try:
-        released = yaml.safe_load(command("git", "show", f"{commit}:crds/{CRD}.yaml", cwd=ROOT))
-    except CommandError:
-        pytest.skip(f"this clone lacks commit {commit}")
-    (version,) = cluster.api.get("customresourcedefinitions", None, CRD)["spec"]["versions"]
-    replace_version(cluster, *released["spec"]["versions"])
-    yield
-    replace_version(cluster, version)
-
-
-@pytest.mark.usefixtures("released_crd")
-def test_evicted_pods_are_replaced_under_a_crd_without_tallies(cluster, operator, namespace, folder):
-    hold(folder, 2)
-    job = cluster.submit(namespace, a_steered_job("j", folder, **STRICT))
-    cluster.until_committed(namespace, "j", 1)
-
-    for ordinal in range(3):
-        cluster.evict(running(cluster, namespace, f"j-client-0-{ordinal}"), LOW)
-        # The operator then reads the job again, and so loses the tallies that it had in memory.
-        cluster.api.patch("federatedjobs", namespace, "j", {"metadata": {"annotations": {"read": str(ordinal)}}})
-    release(folder, 2)
-
-    status = cluster.until_phase(namespace, "j", "Complete", "Failed")
-    assert (status["phase"], stops(status)) == ("Complete", [])
-    assert len(cluster.statuses_since(namespace, job["metadata"]["resourceVersion"])) < 60

@@ -1,10 +1,12 @@
 """Whole jobs with TLS on a real API server, whose pods are processes on loopback."""
 
 import json
+import ssl
 from base64 import b64decode
 
 import pytest
 import requests
+import urllib3
 
 from fedjob_protocol._numerics.tensors import sha256_of
 from tests.api.test_operator_warm_start import begun_with
@@ -67,6 +69,14 @@ def test_the_model_of_hosts_is_served_and_pulled_also_from_the_kept_volume(clust
     (tmp_path / "rows.csv").write_text("1,0,0\n")
     wait_until(lambda: any(map(is_ready, cluster.pods(home, "j", "server"))), "a model server")
     assert json.loads(call("predict", "j", "--inputs", "rows.csv", "-o", "json").stdout)["round"] == 2
+    (server,) = cluster.pods(home, "j", "server")
+    secret = cluster.api.get("secrets", home, server["metadata"]["annotations"]["fedjob.dev/reader-secret"])["data"]
+    context = ssl.create_default_context(cadata=b64decode(secret["ca.crt"]).decode())
+    with urllib3.HTTPSConnectionPool(
+        server["status"]["podIP"], 8000, ssl_context=context, server_hostname="j-serve"
+    ) as pool:
+        for headers, expected in (({}, 401), ({"Fedjob-Token": b64decode(secret["token"]).decode()}, 200)):
+            assert pool.request("POST", "/predict", json={"inputs": [[1, 0, 0]]}, headers=headers).status == expected
 
     for target, file in (("j", tmp_path / "live"), (claim, tmp_path / "kept")):
         pulled = call("model", "pull", target, "--file", file)

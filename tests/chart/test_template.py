@@ -200,6 +200,8 @@ def test_monitors_are_created_on_request(helm):
         service["spec"]["selector"].items() <= out.one("Deployment")["spec"]["template"]["metadata"]["labels"].items()
     )
     assert out.one("PodMonitor")["spec"]["namespaceSelector"] == {"any": True}
+    for endpoint in (*monitor["spec"]["endpoints"], *out.one("PodMonitor")["spec"]["podMetricsEndpoints"]):
+        assert (endpoint["scheme"], endpoint["tlsConfig"]) == ("https", {"insecureSkipVerify": True})
     named = helm.template(watchNamespaces=["a"], **MONITORING)
     assert named.one("PodMonitor")["spec"]["namespaceSelector"] == {"matchNames": ["a"]}
 

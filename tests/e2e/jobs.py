@@ -1,12 +1,13 @@
 """Small jobs for tests."""
 
+from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
 from tests.support.kubectl import RESOURCE, Document, Kubectl, committed
 from tests.support.packings import completed
 from tests.support.runs import manifest, write_manifest
-from tests.support.waiting import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 JOB_SECONDS = 180.0
 """Timeout of a small job, generous because the machine may be busy."""
@@ -80,6 +81,14 @@ def running(kubectl: Kubectl, selector: str) -> list[str]:
     """Return the names of the pods with a running container."""
     pods = kubectl.list("pods", selector)
     return sorted(pod["metadata"]["name"] for pod in pods if pod["status"]["phase"] == "Running")
+
+
+def users_secret(kubectl: Kubectl, name: str, role: str) -> dict[str, str]:
+    """Wait for a job's aggregator or model server, and return the token and the authority for its users."""
+    selector = f"{job_selector(name)},fedjob.dev/role={role}"
+    pod, *_ = wait_until(lambda: kubectl.list("pods", selector), f"a pod of {selector}", JOB_SECONDS)
+    secret = kubectl.get("secret", pod["metadata"]["annotations"]["fedjob.dev/reader-secret"])
+    return {key: b64decode(value).decode() for key, value in secret["data"].items()}
 
 
 def uids_of(kubectl: Kubectl, selector: str) -> set[str]:

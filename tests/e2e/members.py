@@ -11,13 +11,14 @@ TOKEN = "an-agreed-word-of-some-length"
 
 
 @contextmanager
-def external_client(image: str, server: str, *options: str) -> Iterator[str]:
+def external_client(image: str, server: str, authority: str) -> Iterator[str]:
     """Run a client outside the cluster and yield its container name."""
     name = f"external-{uuid.uuid4().hex[:8]}"
     words = ["--network", NETWORK, "--env", f"SERVER_URL={server}", "--env", f"FEDJOB_REGISTRATION_TOKEN={TOKEN}"]
-    words += ["--env", "FEDJOB_INSECURE=1"]  # without TLS
+    words += ["--env", f"AUTHORITY={authority}", "--entrypoint", "sh"]
     words += ["--read-only", "--tmpfs", "/tmp", "--tmpfs", "/home/fedjob"]
-    command("docker", "run", "--detach", "--name", name, *words, *options, image)
+    start = 'echo "$AUTHORITY" > /tmp/ca.crt && exec fedjob-client --server-ca /tmp/ca.crt'
+    command("docker", "run", "--detach", "--name", name, *words, image, "-c", start)
     try:
         yield name
     finally:

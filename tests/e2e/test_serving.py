@@ -9,13 +9,25 @@ import pytest
 import yaml
 from sklearn.datasets import load_digits
 
-from tests.e2e.jobs import JOB_SECONDS, is_complete, job_selector
+from tests.e2e.jobs import JOB_SECONDS, is_complete, job_selector, running, users_secret
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob
 from tests.support.waiting import wait_until
 
 EXAMPLE = ROOT / "examples" / "42-serve-and-predict.yaml"
 ROWS = 200
+ASK = """
+import json, ssl, sys, urllib.error, urllib.request
+url, secret = sys.argv[1], json.loads(sys.argv[2])
+context = ssl.create_default_context(cadata=secret["ca.crt"])
+for headers in ({}, {"Fedjob-Token": secret["token"]}):
+    request = urllib.request.Request(url, json.dumps({"inputs": [[0] * 64]}).encode(), headers)
+    try:
+        print(urllib.request.urlopen(request, timeout=60, context=context).status)
+    except urllib.error.HTTPError as error:
+        print(error.code)
+"""
+"""Runs in a pod, and calls the Service as an application does."""
 
 
 @pytest.fixture
@@ -49,6 +61,10 @@ def test_a_job_is_submitted_and_its_model_is_queried_and_downloaded(kubectl, cal
     answer = json.loads(call("predict", name, "--inputs", tmp_path / "rows.npz", "--output", "json"))
     assert answer["round"] == best["round"]
     assert np.mean(np.asarray(answer["outputs"]) == digits.target[:ROWS]) > 0.85
+
+    (pod,) = running(kubectl, f"{job_selector(name)},fedjob.dev/role=aggregator")
+    arguments = f"https://{name}-serve:8000/predict", json.dumps(users_secret(kubectl, name, "server"))
+    assert kubectl("exec", pod, "--", "python", "-c", ASK, *arguments).split() == ["401", "200"]
 
     model = tmp_path / "best.safetensors"
     call("model", "pull", name, "--checkpoint", "best", "--file", model)

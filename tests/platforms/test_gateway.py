@@ -1,6 +1,7 @@
 """examples/34-gateway and 35-federation, on the CRDs of the Gateway API and with Traefik as the gateway."""
 
 import subprocess
+from base64 import b64decode
 from contextlib import ExitStack
 
 import pytest
@@ -51,7 +52,7 @@ def port(api_server, tmp_path):
     daemon = Daemon.start([program, *flags], tmp_path / "traefik.log", environment=variables)
     yield port
     daemon.stop()
-    kubectl(api_server, "delete", "httproutes,gateways,gatewayclasses", "--all", "--all-namespaces")
+    kubectl(api_server, "delete", "backendtlspolicies,httproutes,gateways,gatewayclasses", "--all", "--all-namespaces")
 
 
 def publish_endpoints(cluster, home, name):
@@ -68,14 +69,15 @@ def publish_endpoints(cluster, home, name):
     cluster.api.call("POST", f"/apis/discovery.k8s.io/v1/namespaces/{home}/endpointslices", endpoints)
 
 
-def route(cluster, home, port, tmp_path, file):
-    """Apply a Gateway for localhost, and return its URL and certificate."""
+def route(cluster, home, port, tmp_path, file, authority):
+    """Apply a Gateway for localhost that verifies its backend with an authority, and return its URL and certificate."""
     name = next(yaml.safe_load_all(file.read_text()))["metadata"]["name"]
     key, certificate, url = tmp_path / "key", tmp_path / "certificate", f"https://localhost:{port}"
     request = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate]
     names = ["-subj", "/CN=federation", "-addext", "subjectAltName=DNS:localhost"]
     subprocess.run(["openssl", *request, *names], check=True, capture_output=True)
     kubectl(cluster.server, "-n", home, "create", "secret", "tls", f"{name}-tls", "--cert", certificate, "--key", key)
+    cluster.api.create("configmaps", home, {"metadata": {"name": f"{name}-authority"}, "data": {"ca.crt": authority}})
     local = file.read_text().replace(f"{name}.example.org", "localhost").replace("port: 443", f"port: {port}")
     kubectl(cluster.server, "-n", home, "apply", "-f", "-", stdin=local)
 
@@ -92,7 +94,7 @@ def route(cluster, home, port, tmp_path, file):
 @pytest.mark.parametrize("file", [EXAMPLE, hubs.EXAMPLE / "gateway.yaml"])
 def test_the_example_is_valid(api_server, file):
     shown = kubectl(api_server, "apply", "--dry-run=server", "--validate=strict", "-f", file)
-    assert [line.partition(".")[0] for line in shown.splitlines()] == ["gateway", "httproute"]
+    assert [line.partition(".")[0] for line in shown.splitlines()] == ["gateway", "httproute", "backendtlspolicy"]
 
 
 def test_a_member_trains_through_the_gateway(cluster, home, port, tmp_path):
@@ -101,7 +103,9 @@ def test_a_member_trains_through_the_gateway(cluster, home, port, tmp_path):
     cluster.submit(home, a_job("external", clientGroups=[members]))
     cluster.until_reason(home, "external", "AggregatorReady")
     publish_endpoints(cluster, home, "external-aggregator")
-    url, certificate = route(cluster, home, port, tmp_path, EXAMPLE)
+    (pod,) = cluster.pods(home, "external")
+    secret = cluster.api.get("secrets", home, pod["metadata"]["annotations"]["fedjob.dev/reader-secret"])
+    url, certificate = route(cluster, home, port, tmp_path, EXAMPLE, b64decode(secret["data"]["ca.crt"]).decode())
     with hand_started(tmp_path, url, 1, "--server-ca", str(certificate), FEDJOB_REGISTRATION_TOKEN="let-me-in"):
         assert cluster.until_phase(home, "external", "Complete")["rounds"]["committed"] == 2
 
@@ -111,7 +115,8 @@ def test_a_federation_runs_a_secure_study_through_the_gateway(cluster, home, por
     heart.create(**hubs.example("federation")["spec"] | {"url": f"https://localhost:{port}", "members": sites})
     assert call("federation", "invite", "heart", *sites, "-n", home).returncode == 0
     publish_endpoints(cluster, home, "heart-hub")
-    url, certificate = route(cluster, home, port, tmp_path, hubs.EXAMPLE / "gateway.yaml")
+    authority = cluster.api.get("federations", home, "heart")["status"]["hub"]["authority"]
+    url, certificate = route(cluster, home, port, tmp_path, hubs.EXAMPLE / "gateway.yaml", authority)
     assert requests.get(f"{url}/v1/federation", verify=str(certificate), timeout=10).status_code == 404
     with ExitStack() as stack:
         agents = {}

@@ -33,7 +33,12 @@ spec:
       {{- include "fedjob.selector" $ | nindent 6 }}
       app.kubernetes.io/component: metrics
   endpoints:
-  - {port: metrics, interval: {{ .interval }}, honorLabels: true}  # the namespace is that of the job
+  - port: metrics
+    scheme: https
+    # The operator makes its own certificate. A scrape sends no credential.
+    tlsConfig: {insecureSkipVerify: true}
+    interval: {{ .interval }}
+    honorLabels: true  # the namespace is that of the job
 {{- end }}
 {{- end }}
 {{- with .Values.metrics.podMonitor }}

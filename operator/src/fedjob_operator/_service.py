@@ -14,6 +14,7 @@ import logging
 import os
 import secrets
 import socket
+import ssl
 import time
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Sequence
@@ -30,6 +31,7 @@ from pydantic import ValidationError
 from fedjob_operator._adapters.connections import Connections, Share
 from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
+from fedjob_operator._adapters.kube.crds import CrdGuard
 from fedjob_operator._adapters.kube.documents import SECRETS, text
 from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.events import EventWriter
@@ -52,10 +54,13 @@ from fedjob_operator._ports import Programs
 from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.routes import METRICS_PORT
 from fedjob_protocol._http.metrics import serve_metrics
+from fedjob_protocol._privacy.certificates import Authority
+from fedjob_protocol._privacy.tls import PodTls
 from fedjob_protocol._runtime.concurrency import background
 from fedjob_protocol._runtime.options import CommandSettings, CommaSeparated, Port
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import allow_open_files
+from fedjob_protocol.config import POD_IPS_VARIABLE
 
 log = logging.getLogger(__name__)
 HEALTH_PORT: Final = 8080
@@ -131,7 +136,7 @@ async def serve(settings: OperatorSettings) -> None:
     """Run the operator until cancelled; stopping takes a few seconds at most.
 
     It ends the jobs, the Lease, the watches, the Events and the connections, in this order. Return if another operator
-    must follow, because the key has changed.
+    must follow, because the key has changed or a CRD was replaced with an older one.
 
     Raises:
         LoginError: There are no usable credentials for an API server.
@@ -170,20 +175,23 @@ async def serve(settings: OperatorSettings) -> None:
         return login  # a new login would read the kubeconfig again, which may name another cluster by then
 
     watches = Watches(same_login, supervisor, namespaces=settings.namespaces, federations=federations)
+    crds = CrdGuard(own_api)
     heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 
     # The stack calls its callbacks in reverse order when the operator stops.
     async with AsyncExitStack() as stack:
-        ready = partial(_readiness, watches, lease)
+        ready = partial(_readiness, crds, watches, lease)
         health = HealthServer(settings.host, settings.health_port, alive=heart.verdict, ready=ready)
         stack.callback(health.close)
-        metrics_server = stack.enter_context(serve_metrics(metrics.registry, settings.host, settings.metrics_port))
+        metrics_server = serve_metrics(metrics.registry, settings.host, settings.metrics_port, _metrics_tls())
+        stack.enter_context(metrics_server)
         stack.callback(metrics_server.shutdown)
         _ = await stack.enter_async_context(background(heart.run(), "heart"))
         log.info("health on port %d of %s", health.server_port, health.server_name)
         for client in (api, own_api, lease_api):
             stack.push_async_callback(client.close)
         key = await _fetch_key(own_api, settings)
+        await crds.until_current()
         connections = Connections(allow_open_files(OPEN_FILES))
         session = await stack.enter_async_context(_pod_session(settings, login, connections))
         proxy = None if settings.reach == "direct" else login.server
@@ -210,13 +218,24 @@ async def serve(settings: OperatorSettings) -> None:
         stack.push_async_callback(_lead, supervisor, federations, leads=False)
         keeping = await stack.enter_async_context(background(lease.run(), "lease"))
         guarding = await stack.enter_async_context(background(_guard_key(own_api, settings, supervisor, key), "key"))
+        checking = await stack.enter_async_context(background(crds.until_outdated(), "crds"))
         stack.callback(log.info, "stopping")
-        ended, _ = await asyncio.wait({keeping, guarding}, return_when=asyncio.FIRST_COMPLETED)
+        ended, _ = await asyncio.wait({keeping, guarding, checking}, return_when=asyncio.FIRST_COMPLETED)
         ended.pop().result()  # raises the error of the task that has ended, if it had one
 
 
-def _readiness(watches: Watches, lease: LeaseKeeper) -> ProbeResult:
+def _metrics_tls() -> ssl.SSLContext | None:
+    """In a pod, return a context with a certificate of its own. Prometheus sends no token, and does not verify it."""
+    if POD_IPS_VARIABLE not in os.environ:
+        return None
+    authority = Authority(secrets.token_hex(KEY_BYTES))
+    return PodTls(authority.certificate(), authority.issue("operator", 0)).serving()
+
+
+def _readiness(crds: CrdGuard, watches: Watches, lease: LeaseKeeper) -> ProbeResult:
     """Return the answer to a readiness probe; called from another thread."""
+    if crds.refusal:
+        return ProbeResult(ok=False, message=crds.refusal)
     if not watches.is_ready:
         return ProbeResult(ok=False, message="the watches have not started")
     if lease.is_held is None:

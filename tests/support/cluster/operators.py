@@ -202,6 +202,7 @@ class Operators:
         access: Access | None = None,
         own_namespace: str | None = None,
         reach: str = "direct",
+        wait: bool = True,
         **variables: str,
     ) -> OperatorProcess:
         """Start an operator.
@@ -213,6 +214,7 @@ class Operators:
             access: Credentials; the administrator's by default.
             own_namespace: Namespace of its Lease and key; created if omitted.
             reach: Route to pods: ``direct``, or ``api-proxy``, which uses the proxy.
+            wait: Whether to wait until it is ready.
             variables: Further environment variables.
         """
         number = next(_NUMBERS)
@@ -229,7 +231,7 @@ class Operators:
             variables={"FEDJOB_OPERATOR_REACH": reach, **variables},
         )
         self._operators.append(operator)
-        operator.start()
+        operator.start(wait=wait)
         return operator
 
     def close(self) -> None:

@@ -13,12 +13,12 @@ from datetime import datetime
 from random import Random
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import MagicMock, patch
+from unittest.mock import AsyncMock, MagicMock, patch
 
 from kubernetes.aio.client.configuration import Configuration
 
 from fedjob_operator import _service as service
-from fedjob_operator._adapters.kube.client import Login
+from fedjob_operator._adapters.kube.client import KubeClient, Login
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
 from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.types import Document, entries
@@ -47,7 +47,7 @@ START_SECONDS = 3.0
 EVENT_SECONDS = 0.05
 AFTERMATH_SECONDS = 0.5
 """Extra time for them to finish: aiohttp does not wait for the cancelled task that writes a body."""
-OWN_TASKS = frozenset({"operator", "heart", "events", "lease", "key"})
+OWN_TASKS = frozenset({"operator", "heart", "events", "lease", "key", "crds"})
 AGGREGATOR_TASKS = ("RoundService.", "Service.", "SimulatedAggregator.")
 """Prefixes of the names of coroutines that belong to aggregators."""
 """Tasks that may run while the Lease is not held."""
@@ -321,6 +321,7 @@ class SimulatedCluster:
             patch.object(service, "utc_now", now),
             patch.object(service, "time", SimpleNamespace(monotonic=self.loop.time)),
             patch.object(service, "serve_metrics", MagicMock()),
+            patch.object(KubeClient, "read", AsyncMock(return_value={})),  # no OpenAPI
             patch("os._exit", lambda code: self.problems.append(f"the operator exited with code {code}")),
             patch("aiohttp.connector.monotonic", self.loop.time),
             simulated_edges(self._network),

@@ -6,6 +6,7 @@ cluster: jobs are only created as dry runs.
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -20,6 +21,7 @@ from fedjob._cluster.operators import PART_OF_FEDJOB, deployments, find_operator
 from fedjob._errors import EXIT_FAILED, FedjobError
 from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS
 from fedjob_operator._api.federation_resource import FEDERATION_RESOURCE
+from fedjob_operator._api.outdated_crds import OPENAPI_PATH, UPDATE_CRDS, crd_problem
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND
 from fedjob_operator._core.lifecycle.upgrade import step_before_upgrade, why_held
@@ -50,7 +52,6 @@ SMALL_JOB: Final = {
         "model": {"name": "mlp"},
         "data": {"name": "digits"},
         "clientGroups": [{"name": "clients", "replicas": 1}],
-        "privacy": {"tls": True},  # an older CRD does not know it
     },
 }
 IMAGE_REASONS: Final = frozenset({"ErrImagePull", "ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName"})
@@ -190,6 +191,9 @@ def _resource(cluster: Cluster) -> Finding:
         if error.reason != "AlreadyExists":  # the server checks the name last, so then all else was accepted
             remedy = "If a field is unknown, the CRD is from another version: upgrade the chart with its CRD."
             return Finding(check="resource", found=error.message, remedy=remedy)
+    with suppress(FedjobError):  # a cluster may hide its OpenAPI
+        if problem := crd_problem(cluster.request("GET", OPENAPI_PATH)):
+            return Finding(check="resource", found=problem, remedy=f"The operator refuses that; {UPDATE_CRDS}")
     return Finding(check="resource", found=f"a job would be accepted in namespace {cluster.current_namespace}")
 
 

@@ -84,9 +84,9 @@ class FederationSpec(Message):
     """Secret of type kubernetes.io/tls with the certificate that the hub serves. Default: the hub issues a certificate
     itself, and invitations carry its certificate authority."""
     behind_proxy: Bool = False
-    """A proxy terminates the sites' TLS with its own certificate, and calls the hub with TLS. Default false."""
+    """A Gateway or proxy terminates the sites' TLS, and calls the hub with TLS. Default false."""
     plain: Bool = False
-    """A Gateway or Ingress terminates the sites' TLS, and calls the hub without TLS. Default false."""
+    """The same as `behindProxy`, since pods always use TLS. Default false."""
     insecure: Bool = False
     """Allow a `url` with http://, for trials. Default false."""
     service: HubService = HubService()

@@ -127,7 +127,7 @@ class HubObjects:
         """Return the Service, which lacks the coordinator's port."""
         spec = self.federation.spec
         service = self.federation.spec.service
-        protocol = "http" if spec.plain or spec.url.startswith("http://") else "https"
+        protocol = "http" if spec.url.startswith("http://") else "https"
         port: Document = {"name": "sites", "port": service.port, "targetPort": "sites", "appProtocol": protocol}
         if service.node_port:
             port["nodePort"] = service.node_port
@@ -184,7 +184,7 @@ class HubObjects:
             resources=program.resources if spec.resources is None else {},
             environment=self._environment(),
         )
-        flags = {"--behind-proxy": spec.behind_proxy, "--plain": spec.plain, "--insecure": spec.insecure}
+        flags = {"--behind-proxy": spec.behind_proxy or spec.plain, "--insecure": spec.insecure}
         container["command"] += ["hub", f"--name={self.federation.metadata.name}", f"--url={spec.url}"]
         container["command"] += [flag for flag, is_set in flags.items() if is_set]
         container["env"] += [secret_variable(name, self.names.secret, key) for name, key in _SECRET_KEYS.items()]

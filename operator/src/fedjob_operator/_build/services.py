@@ -28,6 +28,6 @@ def server_service(job: FederatedJob, serving: Serving) -> Document:
 
 
 def _service(job: FederatedJob, name: str, role: str, port: int, extra: Document) -> Document:
-    ports = [{"name": "http", "port": port, "targetPort": "http"}]
+    ports = [{"name": "http", "port": port, "targetPort": "http", "appProtocol": "https"}]
     spec = {"selector": selecting_labels(job.metadata.uid, role), "ports": ports, **extra}
     return owned(job, "v1", "Service", name, spec=spec)

@@ -23,6 +23,7 @@ from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES, MAX_REPORT_BYTES
 from fedjob_protocol._numerics.tensors import encode
+from fedjob_protocol._privacy.credentials import PREDICT, credential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.config import Role
@@ -74,11 +75,18 @@ async def test_cross_site_commands_are_rejected():
         assert (answer.status, answer.json["code"]) == (403, "forbidden")
 
 
-async def test_a_model_server_predicts_without_a_credential():
+async def test_the_token_of_a_model_servers_users_opens_only_its_predictions():
+    rows, token = '{"inputs": [[5, 0, 0, 0, 0]]}', credential(TOKEN, PREDICT)
     async with serving(Settings(token=TOKEN), a_job(role=Role.SERVER)) as call:
-        assert (await call("POST", "/predict", '{"inputs": [[5, 0, 0, 0, 0]]}')).status == 200
-        assert (await call("POST", "/predict", '{"samples": 1}')).status == 401
-        assert (await call("GET", "/v1/info")).status == 401
+        assert [(await call("GET", path)).status for path in ("/health", "/ready")] == [200, 200]
+        assert (await call("POST", "/predict", rows)).status == 401
+        for wrong in ("é", "predict:", credential("another server", PREDICT), credential(TOKEN, "reader")):
+            assert (await call("POST", "/predict", rows, fedjob_token=wrong)).status == 401
+        assert (await call("POST", "/predict", rows, fedjob_token=token)).status == 200
+        assert (await call("POST", "/predict", '{"samples": 1}', fedjob_token=token)).status == 401
+        assert (await call("GET", "/v1/info", fedjob_token=token)).status == 401
+    async with serving(Settings(token=TOKEN), a_job()) as call:
+        assert (await call("POST", "/predict", rows, fedjob_token=token)).status == 401
 
 
 async def test_a_body_that_is_too_large_is_not_read():

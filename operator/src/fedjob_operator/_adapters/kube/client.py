@@ -198,6 +198,10 @@ class KubeClient:
                 return None
             raise
 
+    async def read(self, path: str) -> Document:
+        """Return a document of the server that is not an object, such as its OpenAPI."""
+        return await self._retried(asyncio.Semaphore(), "get", path, query=None, body=None)
+
     async def list(
         self, kind: Kind, namespace: str | None, *, labels: str = "", fields: str = "", limit: int | None = None
     ) -> list[Document]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.migration import migrate
-from fedjob_operator._api.resolve import is_secure, runs_own_code
+from fedjob_operator._api.resolve import federation_of, is_secure, runs_own_code
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, training_end
 from fedjob_operator._api.types import ConditionType
@@ -16,6 +16,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.lifecycle.images import images_of
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
 from fedjob_operator._core.scheduling.startup import begin_startup, without_attempt
+from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import describe, failed, is_finished, is_suspended, judged, without_pods
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.gpus import gpus_of
@@ -114,6 +115,8 @@ def step_before_upgrade(job: FederatedJob) -> str | None:
         return f"suspend it, and set an image with fedjob {__version__} before you resume it"
     if _would_change_device(job):
         return f"it holds GPUs and has trained on the CPU; {_CHOOSE_DEVICE}"
+    if _has_plain_members(job):
+        return "let it finish, or afterwards give its external clients and its gateway the job's ca.crt, for HTTPS"
     if job.spec.suspend:
         return "resume it until its sealed round has ended, and suspend it again" if _is_sealed(job.status) else None
     return "suspend it, since a masked sum cannot be moved while it is sealed" if is_secure(job.spec) else None
@@ -148,6 +151,13 @@ def _may_lose_state(job: FederatedJob) -> bool:
     has_claims = spec.client_state is not None and spec.client_state.persistent
     may_keep = any(runs_own_code(spec, group) and not group.stateless for group in spec.client_groups)
     return may_keep and not has_heard and not has_claims
+
+
+def _has_plain_members(job: FederatedJob) -> bool:
+    """Return whether clients outside a federation reach the aggregator without TLS, which its new pod demands."""
+    privacy = job.spec.privacy
+    has_tls = privacy is not None and (privacy.tls or privacy.hides_clients)
+    return has_external(job) and not federation_of(job.spec) and not has_tls
 
 
 def _would_change_device(job: FederatedJob) -> bool:

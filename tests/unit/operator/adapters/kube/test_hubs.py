@@ -94,6 +94,11 @@ def test_the_pod_changes_with_its_settings_image_and_key_but_not_with_members_or
     assert objects(members=["west"], service={"type": "NodePort"}).pod() == usual.pod()
 
 
+def test_a_hub_behind_a_gateway_serves_tls():
+    assert objects(plain=True).pod() == objects(behindProxy=True).pod()
+    assert objects(plain=True).service()["spec"]["ports"][0]["appProtocol"] == "https"
+
+
 def test_only_the_operator_reaches_the_coordinators_port_and_only_the_hub_a_jobs_aggregator():
     operator = {"podSelector": {"matchLabels": {"app": "operator"}}}
     policy = objects().policy(NetworkSettings(operator=operator, monitoring={}, egress=()))["spec"]

@@ -125,6 +125,12 @@ def test_only_a_masked_job_needs_a_step_although_it_could_move_now():
     assert step_before_upgrade(old(**MASKED, suspend=True).build()) is None
 
 
+def test_external_clients_without_tls_are_named_before_the_upgrade():
+    groups = [{"name": "outside", "external": {"minClients": 3}}]
+    assert "ca.crt" in step_before_upgrade(old(clientGroups=groups).build())
+    assert step_before_upgrade(old(clientGroups=groups, privacy={"tls": True}).build()) is None
+
+
 WITH_CUDA = replace(CLUSTER, jobs=JobSettings.model_validate({"gpu": {"image": "cuda:1"}}))
 OLD_IMAGES = pytest.mark.parametrize(
     "images", [OLD, OLD.model_copy(update={"client_gpu": "cuda:0"})], ids=["plain", "jobs.gpu.enabled"]
