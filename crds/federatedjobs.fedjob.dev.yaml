@@ -374,7 +374,8 @@ spec:
                     default: FedAvg
                   weighting:
                     description: 'Weight of an update in a mean: Examples (its number of training examples) or Uniform. Strategies
-                      without a mean ignore it. Default Examples; Uniform with differential privacy for clients.'
+                      without a mean ignore it. Default Examples; Uniform with differential privacy for clients. Otherwise,
+                      a training with secure aggregation has to state it.'
                     type: string
                     enum:
                     - Examples
@@ -1778,6 +1779,17 @@ spec:
             - model
             - clientGroups
             x-kubernetes-validations:
+            - rule: oldSelf.hasValue() || !has(self.privacy) || !has(self.privacy.secureAggregation) || has(self.strategy.weighting)
+                || self.privacy.?differential.?unit.orValue('') == 'Client' || self.strategy.name in ['Boosting', 'Krum',
+                'Median', 'MultiKrum', 'Newton', 'Study', 'TrimmedMean'] || !(self.strategy.name in ['Boosting', 'FedAdagrad',
+                'FedAdam', 'FedAvg', 'FedAvgM', 'FedNova', 'FedProx', 'FedYogi', 'Krum', 'Median', 'MultiKrum', 'Newton',
+                'Scaffold', 'Study', 'TrimmedMean']) && !self.strategy.?traits.?trains.orValue(true) || self.model.name in
+                ['trees'] && self.clientGroups.exists(g, !has(g.trainer))
+              optionalOldSelf: true
+              message: under secure aggregation, unequal weights can show one party's update; state Uniform, or Examples to
+                accept that
+              reason: FieldValueRequired
+              fieldPath: .strategy.weighting
             - rule: self.serve.replicas == 0 || self.clientGroups.size() == 0 || !(has(self.clientGroups[0].trainer) && !self.clientGroups[0].trainer.contains(':'))
               message: must be 0, since a script cannot predict; get the model with `fedjob model pull`
               reason: FieldValueInvalid
@@ -2570,11 +2582,11 @@ spec:
                   - message
                 x-kubernetes-list-type: atomic
               stoppedPods:
-                description: The last 5 pods that Kubernetes has stopped or refused, oldest first.
+                description: The last 5 pods that have failed, or that were stopped or refused, oldest first.
                 type: array
                 maxItems: 5
                 items:
-                  description: A pod that Kubernetes has stopped or refused.
+                  description: A pod that has failed, or that was stopped or refused. In a run on one machine, it is a process.
                   type: object
                   properties:
                     role:

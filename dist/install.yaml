@@ -1369,8 +1369,8 @@ spec:
                 - mode
                 type: object
               privacy:
-                description: 'TLS between pods, secure aggregation and differential
-                  privacy. Immutable. Default: none.'
+                description: 'Secure aggregation and differential privacy. Immutable.
+                  Default: none.'
                 properties:
                   columns:
                     description: 'For the dataset `table` with secureAggregation or
@@ -1484,18 +1484,11 @@ spec:
                         type: integer
                     type: object
                   tls:
-                    description: 'Encrypt the traffic between pods. Default: true
-                      with secureAggregation or differential, otherwise false.'
-                    nullable: true
+                    description: 'Has no effect, since pods always use TLS. Default:
+                      unset.'
                     type: boolean
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .tls
-                  message: cannot be false with secureAggregation or differential;
-                    remove it
-                  reason: FieldValueInvalid
-                  rule: '!has(self.tls) || self.tls || !(has(self.secureAggregation)
-                    || has(self.differential))'
                 - fieldPath: .columns
                   message: are only for secureAggregation or differential
                   reason: FieldValueForbidden
@@ -1882,7 +1875,8 @@ spec:
                     description: 'Weight of an update in a mean: Examples (its number
                       of training examples) or Uniform. Strategies without a mean
                       ignore it. Default Examples; Uniform with differential privacy
-                      for clients.'
+                      for clients. Otherwise, a training with secure aggregation has
+                      to state it.'
                     enum:
                     - Examples
                     - Uniform
@@ -2133,6 +2127,19 @@ spec:
             - clientGroups
             type: object
             x-kubernetes-validations:
+            - fieldPath: .strategy.weighting
+              message: under secure aggregation, unequal weights can show one party's
+                update; state Uniform, or Examples to accept that
+              optionalOldSelf: true
+              reason: FieldValueRequired
+              rule: oldSelf.hasValue() || !has(self.privacy) || !has(self.privacy.secureAggregation)
+                || has(self.strategy.weighting) || self.privacy.?differential.?unit.orValue('')
+                == 'Client' || self.strategy.name in ['Boosting', 'Krum', 'Median',
+                'MultiKrum', 'Newton', 'Study', 'TrimmedMean'] || !(self.strategy.name
+                in ['Boosting', 'FedAdagrad', 'FedAdam', 'FedAvg', 'FedAvgM', 'FedNova',
+                'FedProx', 'FedYogi', 'Krum', 'Median', 'MultiKrum', 'Newton', 'Scaffold',
+                'Study', 'TrimmedMean']) && !self.strategy.?traits.?trains.orValue(true)
+                || self.model.name in ['trees'] && self.clientGroups.exists(g, !has(g.trainer))
             - fieldPath: .serve.replicas
               message: must be 0, since a script cannot predict; get the model with
                 `fedjob model pull`
@@ -4405,10 +4412,11 @@ spec:
                 - beganAt
                 type: object
               stoppedPods:
-                description: The last 5 pods that Kubernetes has stopped or refused,
-                  oldest first.
+                description: The last 5 pods that have failed, or that were stopped
+                  or refused, oldest first.
                 items:
-                  description: A pod that Kubernetes has stopped or refused.
+                  description: A pod that has failed, or that was stopped or refused.
+                    In a run on one machine, it is a process.
                   properties:
                     index:
                       description: Index of the client or the aggregator; 0 for the
@@ -5119,8 +5127,8 @@ spec:
             properties:
               behindProxy:
                 default: false
-                description: A proxy terminates the sites' TLS with its own certificate,
-                  and calls the hub with TLS. Default false.
+                description: A Gateway or proxy terminates the sites' TLS, and calls
+                  the hub with TLS. Default false.
                 type: boolean
               commonMetadata:
                 description: 'Labels and annotations of every object of the hub, in
@@ -5163,8 +5171,8 @@ spec:
                 x-kubernetes-list-type: set
               plain:
                 default: false
-                description: A Gateway or Ingress terminates the sites' TLS, and calls
-                  the hub without TLS. Default false.
+                description: The same as `behindProxy`, since pods always use TLS.
+                  Default false.
                 type: boolean
               resources:
                 description: '`requests` and `limits` of the hub''s container. Default:
@@ -5275,15 +5283,14 @@ spec:
               reason: FieldValueInvalid
               rule: self.url.startsWith('https://') || self.insecure
             - fieldPath: .url
-              message: has a path; remove it, or set plain or behindProxy if a proxy
-                takes it off
+              message: has a path; remove it, or set behindProxy if a proxy takes
+                it off
               reason: FieldValueInvalid
               rule: self.url.matches('^https?://[^/]+/*$') || self.plain || self.behindProxy
             - fieldPath: .tlsSecretRef
-              message: the hub serves no TLS with plain or an http:// url; give the
-                certificate to your Gateway
+              message: the hub serves no TLS with an http:// url; use https://
               reason: FieldValueForbidden
-              rule: '!has(self.tlsSecretRef) || (!self.plain && self.url.startsWith(''https://''))'
+              rule: '!has(self.tlsSecretRef) || self.url.startsWith(''https://'')'
             - fieldPath: .storage
               message: cannot be changed; to enlarge the volume, edit its claim
               reason: FieldValueForbidden
