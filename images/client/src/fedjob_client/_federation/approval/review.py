@@ -13,6 +13,7 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from fedjob_client._federation.approval import standing_review
@@ -37,7 +38,7 @@ from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
 from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
 from fedjob_client._federation.projects.records import ProjectStore
-from fedjob_client._federation.projects.review import ProjectReview
+from fedjob_client._federation.projects.review import ProjectReview, lists_new_analyses
 from fedjob_client._federation.results import has_results
 from fedjob_client._federation.screen import Screen, Section, literal, section, section_lines
 from fedjob_client._federation.sent_outputs import outputs_of_job
@@ -136,19 +137,27 @@ class Review:
 
     def project_screen(self, name: str) -> Screen:
         """Describe a project, and remember which revision the person has seen."""
-        return self._projects.screen(name)
+        screen = self._projects.screen(name)
+        record = ProjectStore(self._folder).read(name)
+        if not (screen.can_approve and record and record.proposed and lists_new_analyses(record)):
+            return screen
+        prepare_environment(os.environ)  # has to come before NumPy is imported
+        from fedjob_client._federation.approval import conditions  # noqa: PLC0415 - imports NumPy
+
+        compared = conditions.of_project(self._store, self._folder.policy(), record.proposed, record.approved)
+        return replace(screen, sections=screen.sections + compared)
 
     def unread(self, typed: str) -> Screen | None:
         """Return the screen of what a person means, unless it has been shown in its present state."""
         if name := self.project_named(typed):
-            return self._projects.screen(name) if self._projects.is_unread(name) else None
+            return self.project_screen(name) if self._projects.is_unread(name) else None
         record = self._store.find(typed.removeprefix("job/"))
         return None if record.shown and record.shown.analysis == record.notice.analysis else self.screen(typed)
 
     def screen(self, job: str) -> Screen:
         """Describe a job or a project, and remember which version the person has seen."""
         if project := self.project_named(job):
-            return self._projects.screen(project)
+            return self.project_screen(project)
         policy = self._folder.policy()
         with self._changing(job) as record:
             prospect = if_approved(self._store, record, policy, self._folder.trust())

@@ -4,7 +4,6 @@ The site's commands and its page call these methods, which print nothing and rai
 document between reading and approving, so the site remembers what it has shown. No method needs the hub or the agent.
 """
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -12,7 +11,6 @@ from typing import Any
 from filelock import Timeout
 
 from fedjob_client._cohort.changes import delete, freeze, resume
-from fedjob_client._federation.approval.records import JobStore
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
 from fedjob_client._federation.projects import cohorts
@@ -31,7 +29,6 @@ from fedjob_client._federation.screen import Screen, Section, literal, section, 
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
-from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
@@ -72,16 +69,10 @@ class ProjectReview:
                 self._store.write(record, shown=reading)
         obstacle = obstacle_to_approval(self._folder, record, policy, utc_now())
         is_open = record.end_at(utc_now()) is None
-        sections = self._sections(record, policy, reading)
-        if record.proposed and obstacle is None and lists_new_analyses(record):
-            prepare_environment(os.environ)  # has to come before NumPy is imported
-            from fedjob_client._federation.approval.conditions import of_project  # noqa: PLC0415 - imports NumPy
-
-            sections += of_project(JobStore(self._folder), policy, record.proposed, record.approved)
         return Screen(
             title=f"Project {name}",
             facts=list(self._facts(record, policy)),
-            sections=sections,
+            sections=self._sections(record, policy, reading),
             digest=reading.digest,
             can_approve=obstacle is None,
             can_reject=is_open,
