@@ -141,9 +141,9 @@ def test_the_balance_shows_no_share_of_a_whole_arm(table):
     is_treated = table.arm == "drug"
     rare = np.where(table.index % 30 == 0, "early", np.where(table.index % 2, "late", "middle"))
     stage = np.where(is_treated & (rare == "early"), "late", rare)  # the reference has no treated patient
-    report = paper(table.assign(stage=stage), "ill ~ arm", propensity="arm ~ stage + age")
+    report = paper(table.assign(stage=stage), "ill ~ arm", propensity="arm ~ stage + age + factor(grade)")
     shown = [line["term"] for line in report.to_dict()["balance"] if line["treatedBefore"] is not None]
-    assert shown == ["age"]
+    assert (shown[0], len(shown)) == ("age", 4)  # and the three grades
 
 
 def test_a_subgroup_does_not_show_that_it_has_a_whole_group_or_none_of_it(table):

@@ -96,24 +96,16 @@ def _rounded(difference: float | None) -> float | None:
 
 
 def _tells_small_count(column: CovariateBalance, stored: Propensity, min_count: int) -> bool:
-    for index, (arm, mean, deviation) in enumerate(zip(stored.arms, column.before, column.deviations, strict=True)):
+    for arm, mean, deviation in zip(stored.arms, column.before, column.deviations, strict=True):
         if column.is_binary:
-            # The reference of a factor has no column, but the rows that its levels leave.
-            levels = [each for each in stored.balance if _factor_of(each) == _factor_of(column)]
-            counts = [round(arm.rows * each.before[index]) for each in (levels if _factor_of(column) else [column])]
-            if is_revealing([*counts, arm.rows - sum(counts)], min_count):
+            count = round(arm.rows * mean)
+            if is_revealing([count, arm.rows - count], min_count):
                 return True
         elif tells_small_count(arm.rows, mean, deviation, min_count) or (
             min_count > 1 and is_constant(mean, deviation)
         ):
             return True
     return False
-
-
-def _factor_of(column: CovariateBalance) -> str | None:
-    """Return the variable of a column that stands for one level, and is compared with a reference."""
-    part, *others = column.parts
-    return part.variable if part.reference is not None and not others else None
 
 
 def _decimals(column: CovariateBalance) -> int:
