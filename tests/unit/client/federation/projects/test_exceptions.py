@@ -31,4 +31,5 @@ def test_the_page_has_the_same_screen(approved):
     approved.ask(approved.study("ill ~ I(age > 30)"), exception="planned")
     screen = job_screen(approved.folder, JobStore(approved.folder).read(approved.notice.uid))
     assert screen.sections == approved.review.screen(approved.notice.uid).sections
-    assert "has 4 of them" in screen.sections[1].lines[1]
+    (facts,) = (section for section in screen.sections if section.title == "What it would show of your patients")
+    assert "has 4 of them" in facts.lines[1]

@@ -21,8 +21,8 @@ from fedjob_client._tables.pooled.exchange import Counts
 from fedjob_client._tables.pooled.submission import ColumnSource, Spread
 from fedjob_client.data.dataset import Array
 
-MAX_OF_FEW: Final = 100
-"""The largest ratio of squared deviations to cover, for several patients who are fewer than a group needs."""
+FOR_SEVERAL: Final = 20
+"""The factor on `max_of_one` for several patients who are fewer than a group needs."""
 _OFFSET: Final = 1100
 """Makes the exponent of every float positive."""
 _USUAL: Final = (0.05, 0.95)
@@ -31,10 +31,10 @@ _USUAL: Final = (0.05, 0.95)
 def max_of_one(patients: int) -> float:
     """Return the largest ratio of one patient's squared deviation to the cover.
 
-    It is 20 up to 26 patients, 9 for 100, and falls towards 5. In a small sample of skewed values, the largest one
-    usually has most of the variance.
+    It is 25 for 20 patients, 9 for 100, and falls towards 5. In a small sample of skewed values, the largest one often
+    has most of the variance.
     """
-    return min(20, 5 + 400 / patients)
+    return min(50, 5 + 400 / patients)
 
 
 class _Extremes(NamedTuple):
@@ -69,7 +69,7 @@ class LeverageTest:
             sites, elsewhere = self._cover_elsewhere(position, totals)
             for size, (of_extreme, of_others) in enumerate(extremes.squares, 1):
                 # The other sites do not tell their numbers of patients, so they count as equally large.
-                ratio = max_of_one(extremes.patients * (1 + sites)) if size == 1 else MAX_OF_FEW
+                ratio = max_of_one(extremes.patients * (1 + sites)) * (1 if size == 1 else FOR_SEVERAL)
                 is_hidden = of_extreme <= ratio * (of_others + elsewhere) and of_extreme < math.inf
                 flags[spread.name] |= not is_hidden
         return flags
