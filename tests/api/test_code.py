@@ -20,7 +20,9 @@ def where(cluster, home, tmp_path):
 
 @pytest.fixture
 def idle(folder):
-    return fedjob.Job.from_yaml(a_project(folder, suspend=True))
+    file = a_project(folder, suspend=True)
+    (folder / "settings.json").unlink()  # it would need --include, and an idle job does not read it
+    return fedjob.Job.from_yaml(file)
 
 
 @pytest.fixture
@@ -46,7 +48,7 @@ def maps(cluster, home):
 
 def test_clients_evaluator_and_servers_run_the_code_as_a_local_run_does(cluster, home, call, folder, tmp_path):
     file = a_project(folder, evaluation={"modes": ["Evaluator"]})
-    done = call("submit", file, "--watch", "--set", "spec.serve.replicas=1")
+    done = call("submit", file, "--include", "settings.json", "--watch", "--set", "spec.serve.replicas=1")
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.startswith("federatedjob.fedjob.dev/walk created\n")
     assert ", ".join(FILES) in done.stderr
@@ -63,7 +65,7 @@ def test_each_job_owns_its_code(cluster, home, where, idle):
     run = idle.submit(replace=True, **where)
     again = run.spec.code
     assert first.digest == twin.digest == again.digest
-    assert run.files == list(FILES)
+    assert run.files == list(FILES)[1:]
     wait_until(lambda: maps(cluster, home).keys() == {twin.config_map, again.config_map}, "the collector")
     assert maps(cluster, home)[again.config_map]["immutable"]
     wait_until(lambda: cluster.status(home, "walk").get("acceptedSpec"), "the acceptance")
@@ -152,13 +154,13 @@ def test_code_that_needs_an_image_is_refused_with_the_dockerfile(cluster, home, 
     with pytest.raises(fedjob.UsageError, match=r"(?s)client-torch:.*--no-cache-dir scikit-learn\n"):
         idle.submit(**where)
     assert cluster.api.list("federatedjobs", home) == []
-    assert flower.submit(image="flower:1", **where).files == list(FILES)
+    assert flower.submit(image="flower:1", **where).files == list(FILES)[1:]
 
 
 def test_the_status_names_a_library_that_the_image_lacks(cluster, home, where, folder):
     job = fedjob.Job.from_yaml(a_project(folder))
     write_files(folder, {"walk/steps.py": "import absent_library"})
-    job.submit(image="mine:1", **where)
+    job.submit(image="mine:1", include="settings.json", **where)
     message = cluster.until_reason(home, "walk", "TrainerError")["message"]
     assert "no module absent_library" in message
     assert "RUN pip install" in message

@@ -77,8 +77,10 @@ def test_every_object_of_a_submitted_job_has_the_metadata(cluster, namespace, de
     kubeconfig = cluster.access.kubeconfig(tmp_path / "kubeconfig", namespace)
     job = fedjob.Job.from_yaml(a_project(folder, clientState={}, serve={"replicas": 2}))
     with pytest.raises(fedjob.ClusterError, match=r"configmaps.*cost-centre is required; spec\.commonMetadata"):
-        job.submit(kubeconfig=kubeconfig, code=True)
-    job.replace("spec.commonMetadata.labels.cost-centre=research").submit(kubeconfig=kubeconfig, code=True)
+        job.submit(kubeconfig=kubeconfig, include="settings.json")
+    job.replace("spec.commonMetadata.labels.cost-centre=research").submit(
+        kubeconfig=kubeconfig, include="settings.json"
+    )
     cluster.until_phase(namespace, "walk", "Complete")
     wait_until(lambda: cluster.api.list("secrets", namespace, fieldSelector="type=fedjob.dev/logs"), "saved logs")
     wait_until(lambda: cluster.pods(namespace, "walk", "server"), "model servers")

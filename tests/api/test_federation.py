@@ -123,7 +123,7 @@ def test_submitted_code_reaches_the_hub(cluster, home, heart, call, folder, tmp_
     heart.create()
     heart.until()
     sites = {"name": "sites", "trainer": "walk.client:Walk", "external": {"federation": "heart"}}
-    done = call("submit", a_project(folder, clientGroups=[sites]), "--code")
+    done = call("submit", a_project(folder, clientGroups=[sites]), "--include", "settings.json")
     assert done.returncode == 0, done.stderr
     with cluster.proxy() as proxy:
         hub = find_hub("heart", Cluster(kubeconfig=str(cluster.access.at(proxy.url).kubeconfig(tmp_path / "k", home))))

@@ -10,7 +10,7 @@ from tests.support.script_project import FILES, INIT, POSITION, a_script_project
 
 def test_pods_run_a_script_with_its_literal_arguments_as_a_local_run_does(cluster, home, call, folder, tmp_path):
     assert invoke(*INIT, cwd=a_script_project(folder)).exit_code == 0
-    done = call("submit", folder / "job.yaml", "--watch")
+    done = call("submit", folder / "job.yaml", "--include", "settings", "--watch")
     assert done.returncode == 0, done.stdout + done.stderr
     assert ", ".join(FILES) in done.stderr
     assert any("-fedjob-state-" in claim for claim in cluster.leftovers(home, ["persistentvolumeclaims"]))

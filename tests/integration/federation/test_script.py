@@ -20,7 +20,7 @@ def test_a_script_runs_only_after_each_site_has_approved_it(heart):
     document = read_document(heart.home / "job.yaml")
     assert "secureAggregation" in document["spec"]["privacy"]
 
-    run = heart.run(document)
+    run = heart.run(document, "--include", "settings")
     run.wait_until(lambda: {*heart.verdicts("run-walk").values()} == {"AwaitingApproval"}, "the sites' answers")
     shown = east.command("show", "run-walk").stdout
     assert all(part in shown for part in (ARGS[0], "- src/stepping.py", "- settings/fast.toml"))

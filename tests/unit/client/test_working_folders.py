@@ -183,7 +183,7 @@ def test_the_users_files_survive_and_only_the_clients_own_stay(home):
         "common/cache": "0",
     }
     assert texts(workspace.root) == {f"client-0/{name}": text for name, text in own.items()}
-    assert Exclusions(home, []).reason(Path(workspace.root, "client-0/project/net.py")) is Why.RUNS
+    assert Exclusions(home).reason(Path(workspace.root, "client-0/project/net.py")) is Why.RUNS
 
 
 @pytest.mark.parametrize("code", [".", "src", "../../library", ".."])

@@ -24,16 +24,37 @@ def test_only_the_trainers_files_leave_a_big_folder(tmp_path):
     main = "import net.a\nFILES = 'conf/a.yaml', 'rows.csv', 'rows.json', 'token.txt', 'db.yaml'"
     own = {"main.py": main, "net/a.py": "from . import b", "net/b.py": "", "net/old.py": "print 1", "conf/a.yaml": ""}
     others = ["other.py", "net/people.json", "rows.csv", "rows.json", "token.txt", "e/pyvenv.cfg", "runs/a", "a.ipynb"]
-    found = select(tmp_path, own | dict.fromkeys(others, "") | {"db.yaml": "password: abcdefg"}, data=["rows.json"])
+    found = select(tmp_path, own | dict.fromkeys(others, "") | {"db.yaml": "password: abcdefg"}, include=["conf"])
     assert found.files.keys() == own.keys()
     assert found.left_out == {
-        **dict.fromkeys(["other.py", "net/people.json"], Why.UNUSED),
-        **dict.fromkeys(["rows.csv", "rows.json"], Why.DATA),
-        **dict.fromkeys(["token.txt", "db.yaml"], Why.SECRET),
+        "other.py": Why.UNUSED,
+        **dict.fromkeys(["rows.csv", "rows.json", "net/people.json", "db.yaml"], Why.NOT_PYTHON),
+        "token.txt": Why.SECRET,
         "e/": Why.ENVIRONMENT,
         "runs/": Why.RUNS,
         "a.ipynb": Why.NOTEBOOK,
     }
+
+
+@pytest.mark.parametrize("suffix", ["json", "txt", "yaml", "yml", "toml", "ini", "cfg", "j2", "md", "csv", "JSON"])
+def test_a_named_file_that_is_not_python_goes_only_if_it_is_included(tmp_path, suffix):
+    names = [f"patients.{suffix}", f"ward/north.{suffix}"]
+    files = {"main.py": f"open({names[0]!r})", **dict.fromkeys(names, "[1]")}
+    found = select(tmp_path, files, texts=names[1:])
+    assert (list(found.files), found.missed) == (["main.py"], names)
+    found = select(tmp_path, files, texts=names[1:], include=names)
+    assert (found.files.keys(), found.missed) == (files.keys(), [])
+
+
+def test_a_link_does_not_make_python_of_a_file(tmp_path):
+    (tmp_path / "rows.py").symlink_to("rows.json")
+    assert list(select(tmp_path, {"main.py": "'rows.py'", "rows.json": "[1]"}).files) == ["main.py"]
+
+
+def test_a_notebook_needs_its_exact_name_and_a_password_in_settings_too(tmp_path):
+    files = {"main.py": "", "a.ipynb": "{}", "runs/b.ipynb": "{}", "db.yaml": "password: abcdefg"}
+    assert list(select(tmp_path, files, include=["*"]).files) == ["main.py"]
+    assert select(tmp_path, files, include=list(files)).files.keys() == files.keys()
 
 
 def test_parent_and_nested_gitignore_files_apply(tmp_path):

@@ -34,18 +34,28 @@ def a_job(group=None, **spec):
     return check_document(manifest("j", rounds=1, model={"name": "net"}, clientGroups=[group], **spec))
 
 
-def archive(folder, cluster=None, **spec):
-    return archive_for(cluster, a_job(**spec), Code(folder), is_wanted=True, include=())
+SOURCE = sorted(name for name in PROJECT if not name.startswith("configs/"))
 
 
-def test_tracked_source_and_settings_are_sent_as_they_are_on_disk(tmp_path):
+def archive(folder, cluster=None, include=(), **spec):
+    return archive_for(cluster, a_job(**spec), Code(folder), is_wanted=True, include=include)
+
+
+def test_tracked_source_is_sent_as_it_is_on_disk_and_a_marker_without_its_comments(tmp_path):
     commit_files(tmp_path, {f"job/{name}": text for name, text in PROJECT.items()} | {"job/gone.py": "", "up.py": ""})
-    write_files(tmp_path / "job", {"configs/train.yaml": "edited: true", "configs/new.yaml": ""})
+    write_files(tmp_path / "job", {"src/layers/wide.py": "EDITED = 1", "src/new.py": ""})
     (tmp_path / "job/gone.py").unlink()
     content = archive(tmp_path / "job").content
     files = unpack(content, digest_of(content))
-    assert files.keys() == PROJECT.keys()
-    assert files["configs/train.yaml"] == b"edited: true"
+    assert sorted(files) == SOURCE
+    assert (files["src/layers/wide.py"], files[".project-root"]) == (b"EDITED = 1", b"")
+
+
+def test_a_hydra_project_is_told_to_include_its_settings(tmp_path):
+    commit_files(tmp_path, PROJECT | {"src/train.py": "main(config_path='../configs', config_name='train')"})
+    with pytest.warns(FedjobWarning, match=r"name configs/, which is not sent.*add include=\['configs'\]"):
+        assert archive(tmp_path).files == SOURCE
+    assert archive(tmp_path, include=("configs",)).files == sorted(PROJECT)
 
 
 def test_tracking_sends_no_secret_and_no_data(tmp_path):
@@ -72,9 +82,9 @@ def test_tracking_sends_no_secret_and_no_data(tmp_path):
     write_files(tmp_path, {"configs/keep": ""})
     (tmp_path / "configs/to_untracked.yaml").symlink_to("../mine.yaml")
     (tmp_path / "configs/to_data.yaml").symlink_to("../patients.json")
-    commit_files(tmp_path, PROJECT | unsent | {"src/train.py": "LABELS = 'labels.json'"})
+    commit_files(tmp_path, PROJECT | unsent | {"src/train.py": ""})
     write_files(tmp_path, {"mine.yaml": "", "src/data/labels.json": "[]"})
-    assert archive(tmp_path, data={"name": "own", "path": "ward"}).files == sorted(PROJECT)
+    assert archive(tmp_path, data={"name": "own", "path": "ward"}).files == SOURCE
 
 
 def test_no_program_of_the_repository_runs(tmp_path):
@@ -84,7 +94,7 @@ def test_no_program_of_the_repository_runs(tmp_path):
     hook.write_text(f"#!/bin/sh\ntouch '{tmp_path}/ran'\n")
     hook.chmod(0o755)
     git(tmp_path, "config", "core.fsmonitor", str(hook))
-    assert archive(tmp_path).files == sorted(PROJECT)
+    assert archive(tmp_path).files == SOURCE
     assert not (tmp_path / "ran").exists()
     git(tmp_path, "ls-files")
     assert (tmp_path / "ran").exists()
@@ -132,6 +142,6 @@ def test_a_claim_that_was_written_without_tracked_files_is_continued_without_the
 
 
 def test_sites_get_no_unused_module_for_which_they_would_refuse_the_job(tmp_path):
-    commit_files(tmp_path, PROJECT | {"profile.py": "", "src/test.py": "", "configs/a:b.yaml": ""})
-    content = archive_for_sites(a_job({"external": {"federation": "f"}}), Code(tmp_path), include=())
+    commit_files(tmp_path, PROJECT | {"profile.py": "", "src/test.py": "", "src/a:b.py": ""})
+    content = archive_for_sites(a_job({"external": {"federation": "f"}}), Code(tmp_path), include=("configs",))
     assert unpack(content, digest_of(content)).keys() == PROJECT.keys()

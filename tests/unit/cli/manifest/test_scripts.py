@@ -36,7 +36,7 @@ def a_job(group=None, **spec):
 @pytest.fixture
 def archive(tmp_path, monkeypatch):
     monkeypatch.setattr(packing, "default_image", lambda *_, **__: Image.STOCK)
-    return lambda job: packing.archive_for(None, job, Code(tmp_path), is_wanted=False, include=())
+    return lambda job, *include: packing.archive_for(None, job, Code(tmp_path), is_wanted=False, include=include)
 
 
 def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
@@ -48,7 +48,9 @@ def test_a_draft_suits_a_laptop_and_a_cluster(tmp_path, archive):
     assert has_state_claims(job.spec, group)
     assert job.spec.privacy.secure_aggregation
     assert local_problems(job) == local_notes(job) == unsupported_on_cluster(job.spec) == []
-    assert archive(job).files == list(FILES)
+    assert archive(job, "settings").files == list(FILES)
+    with pytest.warns(fedjob.FedjobWarning, match=r"add include=\['settings/fast.toml'\]"):
+        assert archive(job).files == list(FILES)[1:]
 
 
 @pytest.mark.parametrize(
@@ -172,9 +174,9 @@ def test_data_that_a_script_or_its_arguments_name_stay_here_with_a_warning(tmp_p
     write_files(tmp_path, {"train.py": LOOP + "glob('./scans/*.nii')", "scans/1.nii": "", "patients.json": "[]"})
     with pytest.warns(fedjob.FedjobWarning) as caught:
         assert archive(a_job({"args": ["--data", "patients.json", ""]})).files == ["train.py"]
-    first, second = (str(warning.message) for warning in caught)
-    assert "names scans/, which is not sent" in first
-    assert "args name patients.json, which is not sent" in second
+    (warning,) = caught
+    assert "name scans/, patients.json, which is not sent" in str(warning.message)
+    assert "add include=['scans', 'patients.json']; otherwise put data on a volume" in str(warning.message)
 
 
 def test_python_takes_the_path_of_a_script(tmp_path):

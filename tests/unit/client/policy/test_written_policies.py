@@ -2,7 +2,6 @@
 
 import pytest
 
-from fedjob._cluster.code.tracked import is_manifest
 from fedjob_client._policy.policy_file import parse_policy, read_rules
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.yaml_files import read_manifest
@@ -15,7 +14,6 @@ def test_a_file_with_a_byte_order_mark_is_read(tmp_path, encoding):
     assert read_rules(file).report.metrics == ("Güte",)
     file.write_bytes("\ufeffapiVersion: a\r\nkind: Łódź\r\n".encode(encoding))
     assert read_manifest(file) == {"apiVersion": "a", "kind": "Łódź"}
-    assert is_manifest(file)
 
 
 @pytest.mark.parametrize(

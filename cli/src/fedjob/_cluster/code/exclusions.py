@@ -1,12 +1,12 @@
 """Decide which of the user's files must stay on this machine when a job's code is sent to a cluster or to sites.
 
-Secrets, data, environments, a federation's keys and files that git ignores stay behind. `Exclusions` judges by path;
-`secret_line` and `is_invitation` judge the content of a file that has passed.
+Only Python files go unasked, since any other may hold data. Secrets, environments, a federation's keys and files that
+git ignores stay behind too. `Exclusions` judges by path; `secret_line` and `is_invitation` judge the content of a file
+that has passed.
 """
 
 import os
 import re
-from collections.abc import Iterable
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
@@ -16,10 +16,6 @@ from pathspec import GitIgnoreSpec
 from fedjob_protocol._user_code.listing import COPIES_FOLDER, PRIVATE_MARKERS, is_environment
 from fedjob_protocol._user_code.old_runs import old_outputs
 
-SETTINGS: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".json", ".toml", ".txt", ".yaml", ".yml"})
-"""Suffixes of configuration files, which may be sent with the code."""
-MAX_SETTINGS_BYTES: Final = 64 << 10
-"""A larger file of settings counts as data."""
 _SECRET_NAME: Final = re.compile(
     r"\.env(\..*|rc)?|\.(netrc|pypirc|npmrc|pgpass|ssh|aws|azure|kube|docker|gnupg)|id_(rsa|dsa|ecdsa|ed25519)"
     r"|.*\.(env|pem|key|p12|pfx|jks|keytab)|(secrets?|credentials?)\.py"
@@ -49,12 +45,12 @@ class Why(StrEnum):
     RUNS = "runs"
     IGNORED = "in .gitignore"
     NOTEBOOK = "notebook"
-    DATA = "data"
+    NOT_PYTHON = "not Python"
     UNTRACKED = "not tracked by Git"
     UNUSED = "not used by the trainer"
 
 
-NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRONMENT})
+NAMED_ONLY: Final = frozenset({Why.FEDERATION, Why.SECRET, Why.LINK, Why.ENVIRONMENT, Why.NOTEBOOK})
 """A glob in ``--include`` does not override these reasons. The file's exact path does, except for `Why.FEDERATION`."""
 
 
@@ -71,11 +67,10 @@ def is_invitation(path: Path, content: bytes) -> bool:
 
 
 class Exclusions:
-    """The rules for a resolved folder; ``data`` are the resolved paths that the job reads its data from."""
+    """The rules for a resolved folder."""
 
-    def __init__(self, folder: Path, data: Iterable[Path]) -> None:
+    def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._data = set(data) - {folder, *folder.parents}  # a data path of "." must not turn every file into data
         self._outputs = old_outputs(folder)
         self._patterns: dict[Path, GitIgnoreSpec] = {}
         self._git_root = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
@@ -97,27 +92,21 @@ class Exclusions:
             return Why.LINK
         if any(map(is_environment, steps)):
             return Why.ENVIRONMENT
+        if path.suffix == ".ipynb":  # its outputs may show rows
+            return Why.NOTEBOOK
         if not is_code and any(step.name in {"runs", "mlruns", "wandb"} for step in steps):
             return Why.RUNS
         if path in self._outputs or any(step.name == COPIES_FOLDER for step in steps):  # it may hold one client's data
             return Why.RUNS
         if self._is_ignored(path):
             return Why.IGNORED
-        if path.suffix == ".ipynb":
-            return Why.NOTEBOOK
-        if is_code or not path.is_file():
-            return None
-        if path.suffix in {".md", ".rst"} or path.name in {"Dockerfile", ".gitignore"}:
-            return Why.UNUSED
-        is_job_data = any(map(target.is_relative_to, self._data))
-        if is_job_data or path.suffix not in SETTINGS or path.stat().st_size > MAX_SETTINGS_BYTES:
-            return Why.DATA
-        return None
+        is_all_code = is_code and target.suffix == ".py"  # a link may have another suffix than its file
+        return None if is_all_code or not path.is_file() else Why.NOT_PYTHON
 
     def allows_unasked(self, path: Path) -> bool:
         """Return whether a file may go although nothing names it. Even code is then judged by its folders."""
         target = path.resolve()
-        if not target.is_relative_to(self._folder) or any(map(target.is_relative_to, self._data)):
+        if not target.is_relative_to(self._folder):
             return False
         return not any(self.reason(step) for step in (path.parent, target.parent) if step != self._folder)
 

@@ -6,6 +6,7 @@ only if the image lacks the trainer. A federation's sites get an archive too.
 """
 
 import os
+import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Final
 
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.code.config_map import Archive, continued_digest
-from fedjob._cluster.code.exclusions import Why
+from fedjob._cluster.code.exclusions import NAMED_ONLY, Why
 from fedjob._cluster.code.images import (
     Image,
     brings_code,
@@ -53,8 +54,6 @@ _ON_TORCH: Final = frozenset(
 )
 """Libraries with which a script trains on PyTorch, perhaps without importing that itself. Under Hydra, the settings
 name the modules that do."""
-_SETTINGS_IN_ARGUMENTS: Final = (".cfg", ".ini", ".toml", ".yaml", ".yml")
-"""The files that are sent because an argument names them. JSON and text there are as likely to be a site's data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,14 +312,11 @@ def _select(
     spec = job.spec
     modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries) if module]
     commands = [trainer.command for trainer in trainers if trainer.command]
-    settings = [value for value in _argument_values(trainers) if value.endswith(_SETTINGS_IN_ARGUMENTS)]
-    sources = filter(None, (spec.data, spec.evaluation.data, *(group.data for group in spec.client_groups)))
-    paths = [path for source in sources for path in _texts([source.path, (source.parameters or {}).get("testPath")])]
     with file_errors(code.folder):
-        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters), settings])
+        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
         scripts = [command.script for command in commands]
         file = spec.code.requirements if spec.code else None
-        selection = Selection(code, [*modules, *more], include, texts, paths, scripts=scripts, requirements=file)
+        selection = Selection(code, [*modules, *more], include, texts, scripts=scripts, requirements=file)
     has_torchrun = any(command.torchrun_processes for command in commands)
     if has_torchrun or (commands and _libraries(selection, ImportCertainty.OPTIONAL) & _ON_TORCH):
         selection.libraries["torch"] = ImportCertainty.CERTAIN
@@ -333,13 +329,26 @@ def _argument_values(trainers: Iterable[_Trainer]) -> list[str]:
     return [argument.split("=", 1)[-1] for argument in arguments]
 
 
-def _warn_of_arguments(trainers: Iterable[_Trainer], selection: Selection, code: Code) -> None:
-    """Warn if an argument is the relative path of something here that the script will not find there."""
+def _warn_of_unsent(trainers: Iterable[_Trainer], selection: Selection, code: Code) -> None:
+    """Warn if the code or an argument names something here that the trainer will not find there."""
     sent = {path for name in selection.files for path in (Path(name), *Path(name).parents)}
-    paths = {Path(value) for value in _argument_values(trainers)} - sent
-    if missed := sorted(str(path) for path in paths if not path.anchor and os.path.lexists(code.folder / path)):
-        remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
-        warn(f"warning: args name {shortened(missed, SHOWN, ', ')}, which is not sent; {remedy}")
+    arguments = {Path(value) for value in _argument_values(trainers)} - sent
+    in_arguments = [path.as_posix() for path in arguments if not path.anchor and os.path.lexists(code.folder / path)]
+    if not (missed := list(dict.fromkeys([*selection.missed, *sorted(in_arguments)]))):
+        return
+    remedy = "put data on a volume or in an object store"
+    reasons = {name: selection.left_out.get(name) or selection.left_out.get(f"{name}/") for name in missed}
+    if sendable := [
+        name.rstrip("/") for name in missed if reasons[name] not in NAMED_ONLY and ".." not in Path(name).parts
+    ]:
+        remedy = f"if all who get the code may read it, add {_including(sendable[:SHOWN])}; otherwise {remedy}"
+    warn(f"warning: the trainer or its args name {shortened(missed, SHOWN, ', ')}, which is not sent; {remedy}")
+
+
+def _including(names: list[str]) -> str:
+    """Return the options that send some files, as a command or Python takes them."""
+    spelt = option("--include", repr(names))
+    return " ".join(f"{spelt} {shlex.quote(name)}" for name in names) if spelt == "--include" else spelt
 
 
 def _texts(value: object) -> Iterator[str]:
@@ -425,7 +434,7 @@ def _within_limits(selection: Selection) -> tuple[bytes, str | None]:
 
 
 def _with_tracked(selection: Selection, content: bytes, code: Code, *, has_sites: bool) -> tuple[Selection, bytes]:
-    """Add the source and settings that Git tracks to a selection and its archive, if they all fit."""
+    """Add the Python files that Git tracks to a selection and its archive, if they all fit."""
     if not (tracked := tracked_files(code.folder)):
         return selection, content
     with file_errors(code.folder):
@@ -435,8 +444,8 @@ def _with_tracked(selection: Selection, content: bytes, code: Code, *, has_sites
         excess = f"paths of more than {MAX_LIST_BYTES:,} bytes"
     if not excess:
         return whole, whole_content
-    effect = f"So only the files that the trainer imports or names are sent; add others with {option('--include')}"
-    warn(f"warning: the source and settings that Git tracks do not fit: they have at least {excess}. {effect}")
+    effect = f"So only the files that the trainer imports are sent; add others with {option('--include')}"
+    warn(f"warning: the Python files that Git tracks do not fit: they have at least {excess}. {effect}")
     return selection, content
 
 
@@ -445,13 +454,10 @@ def _describe(recipients: _Recipients, selection: Selection, code: Code, size: i
     inform(f"packed from {code.folder} ({size:,} bytes): {', '.join(sorted(selection.files))}")
     if recipients.has_sites:
         inform("these files go to the sites, and run there once a person has approved them")
-    if selection.missed:
-        remedy = f"put data on a volume or in an object store, or name a small file in {option('--include')}"
-        warn(f"warning: the trainer names {shortened(selection.missed, SHOWN, ', ')}, which is not sent; {remedy}")
     for why in Why:
         if names := sorted(name for name, reason in selection.left_out.items() if reason is why):
             inform(f"left out ({why}): {shortened(names, SHOWN, ', ')}")
-    _warn_of_arguments(recipients.trainers, selection, code)
+    _warn_of_unsent(recipients.trainers, selection, code)
     if recipients.is_fallback:
         whose = "group's" if any(trainer.stock_name for trainer in recipients.trainers) else "chart's"
         inform(f"a trainer of that name in the {whose} image would run instead; {option('--code', 'True')} prevents it")

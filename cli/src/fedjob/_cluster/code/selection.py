@@ -2,26 +2,26 @@
 
 So the size of the folder around the trainer does not matter. The *need* of a file says how surely it is imported. A
 *spare* file, such as another module of a package, may be left out silently; leaving out any other is an error. A *cell*
-is a module that was generated from a notebook and is not on disk. *Settings* are small files such as YAML, which are
-sent if a string in the code or the manifest names them. `Selection.with_tracked` adds the rest of a Git project.
+is a module that was generated from a notebook and is not on disk. Files other than Python may hold data, so they
+go only if ``--include`` matches them. `Selection.with_tracked` adds the other Python files of a Git project.
 """
 
 import copy
 import os
 import re
 from collections.abc import Collection, Iterable
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Self
 
 from fedjob._cluster.code.exclusions import NAMED_ONLY, Exclusions, Why, is_invitation, secret_line
-from fedjob._cluster.code.tracked import is_manifest, is_marker, is_source_or_setting
+from fedjob._cluster.code.tracked import is_marker, is_source
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
 from fedjob_protocol._user_code.archive import MAX_FILES, MAX_UNPACKED_BYTES
 from fedjob_protocol._user_code.imports import ImportCertainty, references
 
-_WORTH_A_WARNING = frozenset({Why.DATA, Why.IGNORED, Why.SECRET})
+_WORTH_A_WARNING = frozenset({Why.NOT_PYTHON, Why.IGNORED, Why.SECRET})
 _DOTTED_NAME = re.compile(r"\b[A-Za-z_]\w{0,60}(?:\.\w{1,60}){1,9}", re.ASCII)
 _NOT_PORTABLE = re.compile(r"[\\:]|[. ]/")
 """A site refuses an archive with such a path."""
@@ -51,7 +51,6 @@ class Selection:
         modules: The modules that pods import.
         include: Glob patterns of more files.
         texts: Values of the manifest, which may name files or modules.
-        data: Paths of the job's data.
         scripts: The relative paths of the scripts that pods run. Their imports are also sought beside them.
         stays_here: The files are only read, so Python files are not left out for their secrets or their place.
         requirements: The relative path of a file that pods need, whatever its size and suffix.
@@ -66,7 +65,6 @@ class Selection:
         modules: Iterable[str],
         include: Iterable[str] = (),
         texts: Iterable[str] = (),
-        data: Iterable[str] = (),
         *,
         scripts: Iterable[str] = (),
         stays_here: bool = False,
@@ -84,7 +82,7 @@ class Selection:
         self._script_folders = sorted({script.parent for script in self._scripts} - {code.folder})
         self._manifest_texts = set(texts)
         self._texts = set(self._manifest_texts)
-        self._rules = Exclusions(code.folder, [(code.folder / path).resolve() for path in data])
+        self._rules = Exclusions(code.folder)
         self._needs: dict[Path, ImportCertainty] = {}
         self._exact_includes = {code.folder / pattern for pattern in include}
         self._included = {path for pattern in include for path in _matches(code.folder, pattern)}
@@ -97,13 +95,13 @@ class Selection:
             self._import(module, ImportCertainty.CERTAIN)
         self._follow_queue()
         self._names = {part for text in self._texts for part in text.split("/")}
-        self._add_settings(code.folder, self._names)
+        self._add_named(code.folder)
 
     def with_tracked(self, tracked: Collection[str], *, for_sites: bool = False) -> Self:
-        """Return a selection that also has the source and settings among some relative paths, which Git tracks.
+        """Return a selection that also has the source and markers among some relative paths, which Git tracks.
 
         A site refuses code with a module that would hide one of its own, such as an unused ``test.py``. So an archive
-        ``for_sites`` gains only the modules that the settings name, with their imports.
+        ``for_sites`` gains only the modules that its included settings name, with their imports.
         """
         wider = copy.copy(self)
         wider.files = dict(self.files)
@@ -123,29 +121,29 @@ class Selection:
         if for_sites:
             self._add_named_modules(tracked)
         self.left_out = {name: why for name, why in self.left_out.items() if name not in self.sizes}
-        self._add_settings(self._code.folder, names=set())  # only records the rest
+        self._add_named(self._code.folder)
         for name, why in self.left_out.items():
-            if why is Why.UNUSED and name not in tracked and is_source_or_setting(name):
+            if why is Why.UNUSED and name not in tracked and is_source(name):
                 self.left_out[name] = Why.UNTRACKED
 
     def _add_unasked(self, name: str, tracked: set[str]) -> None:
-        """Add a tracked file that nothing names, if it is source, a setting or a marker."""
+        """Add a tracked file that nothing names, if it is source or a marker."""
         path = self._code.folder / name
-        is_candidate = is_source_or_setting(name) or path.name.startswith(".")
+        is_candidate = is_source(name) or path.name.startswith(".")
         if not is_candidate or not path.is_file() or not os.access(path, os.R_OK):
             return
         if not self._rules.allows_unasked(path):
             return
         target = path.resolve()
         if target != path:  # a link must not bring a file that could not go itself
-            is_tracked = self._name(target) in tracked and is_source_or_setting(self._name(target))
+            is_tracked = self._name(target) in tracked and is_source(self._name(target))
             if not is_tracked or self._rules.reason(target):
                 return
         why = self._rules.reason(path)
-        if why is Why.DATA and is_marker(path) and secret_line(path, content := path.read_bytes()) is None:
-            self.files[name] = content
-            self.sizes[name] = len(content)
-        elif why is None and is_source_or_setting(name) and not is_manifest(path):
+        if why is Why.NOT_PYTHON and is_marker(path) and name not in self.sizes:
+            self.files[name] = b""  # only its presence counts, so its comments stay here
+            self.sizes[name] = 0
+        elif why is None and is_source(name):
             self._add(path, ImportCertainty.SPARE)
 
     def _add_named_modules(self, tracked: set[str]) -> None:
@@ -171,24 +169,18 @@ class Selection:
     @property
     def missed(self) -> list[str]:
         """The files and folders that are left out although the code names them."""
-        file_names = self._names - {""}  # a folder that is left out ends in a slash, so its last part is empty
-        files = [
-            name
-            for name, why in self.left_out.items()
-            if name.rpartition("/")[2] in file_names and why in _WORTH_A_WARNING
-        ]
-        # Scripts usually open their data by a relative path.
-        return files + self._missed_folders(files) if self._scripts else files
-
-    def _missed_folders(self, missed_files: list[str]) -> list[str]:
-        """Return the folders with which a string of the code begins, and from which nothing is sent."""
-        named = {f"{text.removeprefix('./').partition('/')[0]}/" for text in self._texts}
-        not_inputs = (Why.RUNS, Why.ENVIRONMENT)
-        unsent = {
-            f"{name.partition('/')[0]}/" for name, why in self.left_out.items() if "/" in name and why not in not_inputs
-        }
-        covered = {f"{name.partition('/')[0]}/" for name in (*self.sizes, *missed_files)}
-        return sorted((named & unsent) - covered)
+        unsent = [PurePosixPath(name) for name, why in self.left_out.items() if why in _WORTH_A_WARNING]
+        files = [path for path in unsent if path.name in self._names]
+        folders: set[PurePosixPath] = set()
+        if self._scripts:  # scripts usually open their data and settings by a relative path
+            unvisited = [name for name, why in self.left_out.items() if name.endswith("/") and why is Why.UNUSED]
+            named = {each for path in (*unsent, *map(PurePosixPath, unvisited)) for each in path.parents[:-1]}
+            known = [*files, *(PurePosixPath(name) for name in self.sizes if not name.endswith(".py"))]
+            folders = {each for each in named if each.name in self._names} - {
+                each for path in known for each in path.parents
+            }
+        outermost = [f"{each}/" for each in folders if folders.isdisjoint(each.parents)]
+        return [*map(str, files), *sorted(outermost)]
 
     def _name(self, path: Path) -> str:
         return path.relative_to(self._code.folder).as_posix()
@@ -274,24 +266,23 @@ class Selection:
             other = f", or send it anyway by naming it in {option('--include')}" if cell is None else ""
             raise UsageError(f"the trainer needs {name}, which is left out ({reason}); {remedy}{other}")
 
-    def _add_settings(self, folder: Path, names: set[str]) -> None:
-        """Add the settings that the code names, and record all else as left out."""
+    def _add_named(self, folder: Path) -> None:
+        """Add the Python files that a string names, and record all else as left out. An unused folder counts as one."""
         for path in sorted(folder.iterdir()):
             name = self._name(path)
             is_known = name in self.sizes or name in self.left_out or path.name in {"__pycache__", ".git"}
             if is_known or not os.access(path, os.R_OK):
                 continue
             why = self._rules.reason(path)
-            is_wanted = why is None and path.name in names
             if not path.is_dir():
-                if is_wanted:
+                if why is None and path.name in self._names:  # as a script that the code starts
                     self._add(path, ImportCertainty.SPARE)
                 else:
                     self.left_out[name] = why or Why.UNUSED
                 continue
-            has_selected_files = any(file.startswith(f"{name}/") for file in self.sizes)
-            if has_selected_files or (is_wanted and not path.is_symlink()):
-                self._add_settings(path, names)
+            is_named = why is None and path.name in self._names and not path.is_symlink()
+            if is_named or any(file.startswith(f"{name}/") for file in self.sizes):
+                self._add_named(path)
             else:
                 self.left_out[f"{name}/"] = why or Why.UNUSED
 

@@ -1,6 +1,6 @@
-"""Ask Git which files of a folder are the project's, and tell its source and settings from the rest.
+"""Ask Git which files of a folder are the project's, and tell its source from the rest.
 
-Tools such as Hydra choose modules and settings while they run, so imports do not show all that a trainer needs. A
+Tools such as Hydra choose modules while they run, so imports do not show all that a trainer needs. A
 *marker* is a hidden file without content, such as ``.project-root``, by which a program finds its folder.
 """
 
@@ -14,9 +14,6 @@ from typing import Final
 from fedjob._observer import warn
 
 TIMEOUT_SECONDS: Final = 60
-_SUFFIXES: Final = frozenset({".cfg", ".ini", ".j2", ".jinja", ".py", ".toml", ".yaml", ".yml"})
-_JSON_SETTINGS: Final = re.compile(r"(.*[/_.-])?(conf|configs?|settings)([/_.-].*)?\.json", re.IGNORECASE)
-"""Other JSON is as likely to be a site's data, and so is text."""
 _MAX_MARKER_BYTES: Final = 1024
 _WITHOUT_PROGRAMS: Final = ("-c", "core.fsmonitor=", "-c", f"core.hooksPath={os.devnull}", "--no-optional-locks")
 """The folder may be a stranger's, and its repository's configuration can name programs."""
@@ -47,15 +44,13 @@ def tracked_files(folder: Path) -> list[str]:
         if listing.returncode == 0:
             return sorted({os.fsdecode(name) for name in listing.stdout.split(b"\0") if name})
         problem = listing.stderr.decode(errors="replace").strip().partition("\n")[0]
-    warn(f"warning: Git cannot list the files of {folder}, so only those that the trainer names are sent: {problem}")
+    warn(f"warning: Git cannot list the files of {folder}, so only those that the trainer imports are sent: {problem}")
     return []
 
 
-def is_source_or_setting(name: str) -> bool:
+def is_source(name: str) -> bool:
     """Return whether a relative path may be a part of the program. Hidden files configure tools, or hold secrets."""
-    path = PurePosixPath(name)
-    is_hidden = any(part.startswith(".") for part in path.parts)
-    return not is_hidden and (path.suffix in _SUFFIXES or bool(_JSON_SETTINGS.fullmatch(name)))
+    return name.endswith(".py") and not any(part.startswith(".") for part in PurePosixPath(name).parts)
 
 
 def is_marker(path: Path) -> bool:
@@ -64,12 +59,3 @@ def is_marker(path: Path) -> bool:
     if not has_marker_name or not path.is_file() or path.stat().st_size > _MAX_MARKER_BYTES:
         return False
     return all(line.startswith(b"#") for line in path.read_bytes().splitlines() if line.strip())
-
-
-def is_manifest(path: Path) -> bool:
-    """Return whether a file describes objects of Kubernetes.
-
-    It may be a Secret, or the job itself, which tells of other sites and must not change the digest of the code.
-    """
-    content = b"" if path.suffix == ".py" else path.read_bytes().replace(b"\0", b"")  # it may be UTF-16
-    return all(re.search(rb"""\b%s["']? *:""" % key, content) for key in (b"apiVersion", b"kind"))
