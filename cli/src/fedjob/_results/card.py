@@ -17,7 +17,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.conditions import all_warnings
 from fedjob_operator._report.job_results import named_survey
 from fedjob_operator._report.privacy import privacy_document
-from fedjob_operator._report.settings import shown_arguments
+from fedjob_operator._report.redaction import shown_arguments, shown_model
 from fedjob_protocol._numerics.tensors import Header
 from fedjob_protocol._storage.own_model import OwnModel
 from fedjob_protocol._tables.csv_columns import hashed
@@ -38,7 +38,7 @@ def model_card(
         "job": kept_volume.job if kept_volume else job.metadata.name,
         "uid": kept_volume.job_uid if kept_volume else job.metadata.uid,
         "seed": job.spec.seed,
-        "model": dump(job.spec.model),
+        "model": shown_model(job.spec),
         "strategy": algorithm_name(job.spec),
         "round": round_number,
         "rounds": {"committed": max(status.rounds.committed, 0), "total": status.rounds.total},
@@ -71,7 +71,7 @@ def _code(job: FederatedJob) -> dict[str, Any]:
     if not entries:
         return {}
     groups = [
-        {"name": group.name, "trainer": group.trainer, "args": shown_arguments(job.spec, group), "image": group.image}
+        {"name": group.name, "trainer": group.trainer, "args": shown_arguments(group), "image": group.image}
         for group in groups_with_code(job.spec)
     ]
     images = dump(job.status.images) if job.status.images else None

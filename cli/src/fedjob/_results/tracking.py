@@ -19,9 +19,10 @@ from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.fields import fields_of
 from fedjob._observer import observed_thread, observer, warn
-from fedjob_operator._api.types import Phase, dump
+from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.result import resulting_model
+from fedjob_operator._report.redaction import shown_spec
 from fedjob_protocol.aggregator_api import RoundRecord
 
 MAX_CLIENTS: Final = 50
@@ -144,12 +145,13 @@ class MlflowRun:
         existing = client.get_experiment_by_name(job.metadata.name)
         experiment = existing.experiment_id if existing else client.create_experiment(job.metadata.name)
         self._run = client.create_run(experiment, run_name=self._name).info.run_id
-        settings = [
-            Param(_mlflow_name(path), json.dumps(value)[:MAX_PARAMETER]) for path, value in fields_of(dump(job)["spec"])
-        ]
+        spec = shown_spec(job.spec)
+        settings = [Param(_mlflow_name(path), json.dumps(value)[:MAX_PARAMETER]) for path, value in fields_of(spec)]
         for first in range(0, len(settings), MAX_PARAMETERS):
             client.log_batch(self._run, params=settings[first : first + MAX_PARAMETERS])
-        client.log_dict(self._run, {**dump(job), "status": {}}, "job.json")
+        client.log_dict(
+            self._run, {"metadata": {"name": job.metadata.name, "uid": job.metadata.uid}, "spec": spec}, "job.json"
+        )
         self._client = client
 
     def add(self, records: Sequence[RoundRecord]) -> None:

@@ -1,11 +1,8 @@
 """List the settings of a training for its report, by their names in the manifest.
 
-A report is passed on, so it has no path of the data, and no value that looks like a password. If a job has external
-clients, other organisations read it. It then has only those free texts that all of them have got with the job.
+A report is passed on, so it has no path of the data, and nothing that `redaction` withholds.
 """
 
-import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -17,12 +14,9 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, Training
 from fedjob_operator._api.types import dump
 from fedjob_operator._core.state.clients import client_group, client_indices
 from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.redaction import shown, shown_arguments, shown_model, shown_strategy
 
-WITHHELD: Final = "(withheld)"
 _AMOUNTS: Final = ("localSteps", "epochs", "batchSize")
-_SECRET_NAME: Final = re.compile(r"(token|secret|passw(or)?d|pwd|credentials?|key)$", re.IGNORECASE)
-_SECRET_VALUE: Final = re.compile(r"://[^/]*@|://.*\?|(password|pwd|secret|token)\W?[=:]", re.IGNORECASE)
-"""A URL with a login or a query, or a connection string."""
 
 
 def training_settings(results: JobResults) -> dict[str, Any]:
@@ -33,14 +27,14 @@ def training_settings(results: JobResults) -> dict[str, Any]:
         "data": _data(spec),
         "model": _model(spec),
         **_by_group("trainer", groups, [group.trainer for group in groups]),
-        **_by_group("args", groups, [shown_arguments(spec, group) for group in groups]),
+        **_by_group("args", groups, [shown_arguments(group) for group in groups]),
         **_local_training(results),
-        "strategy": dump(spec.strategy),
+        "strategy": shown_strategy(spec),
         "clients": len(client_indices(results.job.status.layout)) or sum(map(group_size, groups)),
         "clientsPerRound": spec.round_policy.clients_per_round,
         "seed": spec.seed,
     }
-    return {name: _shown(name, value) for name, value in flattened(fields)}
+    return dict(flattened(fields))
 
 
 def flattened(fields: Mapping[str, Any], parents: tuple[str, ...] = ()) -> Iterator[tuple[str, Any]]:
@@ -71,32 +65,13 @@ def _data(spec: FederatedJobSpec) -> dict[str, Any]:
 
 def _model(spec: FederatedJobSpec) -> dict[str, Any]:
     is_pretrained = bool(built_in_model(spec).data_set)  # its workload lists the parameters, without the base's path
-    return {"name": spec.model.name, "parameters": None if is_pretrained else dict(spec.model.parameters)}
+    return {"name": spec.model.name, "parameters": None if is_pretrained else shown_model(spec)["parameters"]}
 
 
 def _by_group(name: str, groups: Sequence[ClientGroup], values: Sequence[object]) -> dict[str, object]:
     if len(set(values)) == 1:
         return {name: values[0]}
     return {f"{name} of {group.name}": value for group, value in zip(groups, values, strict=True)}
-
-
-def shown_arguments(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
-    """Return a script's arguments as a shell takes them. Those of one group may name files that others must not see."""
-    if not group.args:
-        return None
-    groups = spec.client_groups
-    if any(other.external and other.args != group.args for other in groups):
-        return WITHHELD
-    words = []
-    for before, argument in zip(("", *group.args), group.args, strict=False):
-        name, equals, value = argument.partition("=")
-        if _SECRET_NAME.search(before) and before.startswith("-") and "=" not in before:
-            words.append(WITHHELD)
-        elif equals and "/" not in name and _shown(name, value) != value:
-            words.append(f"{shlex.quote(name)}={WITHHELD}")
-        else:
-            words.append(WITHHELD if _SECRET_VALUE.search(argument) else shlex.quote(argument))
-    return " ".join(words)
 
 
 def _local_training(results: JobResults) -> dict[str, Any]:
@@ -106,7 +81,7 @@ def _local_training(results: JobResults) -> dict[str, Any]:
 def with_group_amounts(results: JobResults, training: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of ``spec.training``, with steps, epochs and batch size by group if groups have their own."""
     groups = results.job.spec.client_groups
-    fields = dict(training)
+    fields = {name: shown(value) if name == "parameters" else value for name, value in training.items()}
     if any(group.training for group in groups):
         of_groups = [_in_effect(results, group) for group in groups]
         for name in _AMOUNTS:
@@ -132,10 +107,3 @@ def _in_effect(results: JobResults, group: ClientGroup | None = None) -> dict[st
     if training.local_steps:
         ignored.add("epochs")
     return {name: value for name, value in fields.items() if value and name not in ignored}
-
-
-def _shown(name: str, value: Any) -> Any:
-    is_command = name == "args" or name.startswith("args of ")  # its words are checked one by one
-    if is_command or not isinstance(value, str):
-        return value
-    return WITHHELD if _SECRET_NAME.search(name) or _SECRET_VALUE.search(value) else value

@@ -75,7 +75,7 @@ def test_a_script_has_its_arguments_without_secrets_and_no_default_that_it_ignor
     arguments = ("--lr", "3e-4", "--hf-token", "s3", "db.password=s3", "https://a:s3@b/c", "--max-tokens", "9", "a b")
     settings = report(a_job().having(clientGroups=[script(*arguments)], training={"epochs": 3})).settings
     secrets = "--hf-token (withheld) db.password=(withheld) (withheld)"
-    assert settings["args"] == f"--lr 3e-4 {secrets} --max-tokens 9 'a b'"
+    assert settings["args"] == f"--lr 3e-4 {secrets} --max-tokens 9 (withheld)"
     assert (settings["trainer"], settings["epochs"]) == ("train.py", 3)
     assert settings.keys().isdisjoint({"learningRate", "batchSize", "optimizer"})
 

@@ -18,6 +18,7 @@ from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.methods.training import training
+from fedjob_operator._report.redaction import base_name, shown_strategy
 from fedjob_operator._report.settings import flattened, with_group_amounts
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
@@ -35,7 +36,7 @@ class FineTuningReport(WorkloadReport):
         if parameters is None:  # some group has a custom trainer
             return super().completed(report, results)
         tuning = FineTuning(
-            base=_base_name(parameters.base),
+            base=base_name(parameters.base),
             revision=parameters.revision,
             digest=parameters.digest,
             settings=_settings(results, parameters),
@@ -70,21 +71,12 @@ class FineTuningReport(WorkloadReport):
         return {"history": [*base, *settings]}
 
 
-def _base_name(base: str) -> str:
-    """Return a name on the hub as it is. Of a folder, return only the last part, since the sites get the report too."""
-    is_folder = base.startswith((".", "~", "/")) or base.count("/") > 1  # a name on the hub is OWNER/MODEL
-    if is_folder:
-        _, _, name = base.rstrip("/").rpartition("/")
-        return name
-    return base
-
-
 def _settings(results: JobResults, parameters: PretrainedParameters) -> dict[str, Any]:
     spec = results.job.spec
     settings = {name: value for name, value in dump(parameters).items() if name not in ("base", "revision", "digest")}
     of_training = spec.training.model_dump(mode="json", by_alias=True, exclude_none=True)
     settings |= with_group_amounts(results, {name: value for name, value in of_training.items() if value})
-    settings |= {"strategy": dump(spec.strategy), "seed": spec.seed}
+    settings |= {"strategy": shown_strategy(spec), "seed": spec.seed}
     return dict(flattened(settings))
 
 

@@ -12,6 +12,7 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
 from fedjob_operator._report.methods.regression import assumptions, reports_effects, withholds_intervals
+from fedjob_operator._report.redaction import shown_strategy
 from fedjob_protocol._tables.fit import NEWTON, Fit, FitState
 
 _NEWTON: Final = (
@@ -55,7 +56,7 @@ def training(results: JobResults) -> Iterator[str]:
 
 def _algorithm(results: JobResults) -> str:
     strategy = results.job.spec.strategy
-    settings = ", ".join(f"{name} {value}" for name, value in strategy.parameters.items())
+    settings = ", ".join(f"{name} {value}" for name, value in shown_strategy(results.job.spec)["parameters"].items())
     return f"{strategy.name} ({settings})" if settings else strategy.name
 
 
