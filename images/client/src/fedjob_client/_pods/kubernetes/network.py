@@ -9,6 +9,8 @@ from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
+from typing_extensions import override
+
 from fedjob_protocol.wire import Message
 
 DNS_PORT: Final = 53
@@ -33,6 +35,7 @@ class Target(Message):
     question: str | None = None
     """The name to ask for."""
 
+    @override
     def __str__(self) -> str:
         return f"{self.host} ({'UDP' if self.question else 'TCP'} port {self.port})"
 
