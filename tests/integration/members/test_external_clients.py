@@ -69,6 +69,20 @@ def test_external_clients_take_part_alongside_managed_ones(tmp_path: Path, serve
 
 
 @pytest.mark.slow
+def test_a_site_without_a_policy_joins_a_later_job_only_when_its_owner_says_so(tmp_path: Path, server: str):
+    file = a_job(tmp_path, outside=1, rounds=1)
+    with started(tmp_path, server, 1) as (site,):
+        with live_run(file, tmp_path / "first", *listen(server)) as run:
+            assert run.finish() == 0, run.output
+        with live_run(file, tmp_path / "second", *listen(server)) as run:
+            site.wait_for_log("trains only for the job or server that it has joined")
+            assert run.folder.committed() < 1
+        (tmp_path / "state" / "fedjob" / f"client-{site.port}" / "joined.json").unlink()
+        with live_run(file, tmp_path / "third", *listen(server)) as run:
+            assert run.finish() == 0, run.output
+
+
+@pytest.mark.slow
 def test_a_client_that_vanishes_is_skipped_and_takes_part_again_when_it_is_back(tmp_path: Path, server: str):
     file = a_job(tmp_path, rounds=4, minClients=1, roundPolicy={"minReports": 1})
     for name in ("hold-1-1", "hold-2-0", "hold-3-0"):

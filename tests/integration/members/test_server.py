@@ -257,7 +257,8 @@ def test_a_session_that_no_client_can_run_fails_with_their_reason_and_the_next_o
                 again = HandStarted(tmp_path, server.url, "--data", f"patients={patients}", port=client.port)
                 started.callback(again.kill)
                 wait_until(lambda again=again: again.log().count("201: registered with") == 2, "that it is there again")
-            server.train_a_round()
+            for _ in range(2):  # without a policy, a site takes part in every session
+                server.train_a_round()
 
 
 @pytest.mark.slow

@@ -157,7 +157,7 @@ def offered(path, parameters, *, chosen=(), strict=None):
 
 def test_a_job_cannot_use_what_a_member_withholds(tmp_path):
     path = jsonl(tmp_path / "a.jsonl", [row | {"name": f"meier{at}"} for at, row in enumerate(NOTES)])
-    assert client(offered(path, LABELLED)).num_examples == 32
+    assert client(offered(path, LABELLED | {"oneRowPerPatient": True})).num_examples == 32
     for parameters in ({"text": "name"}, {"text": "note", "label": "name"}):
         with pytest.raises(RefusedError, match="only the site's policy may set"):
             client(offered(path, parameters, chosen=parameters.keys()))

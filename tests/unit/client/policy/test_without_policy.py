@@ -8,6 +8,7 @@ from fedjob_client._policy.policy import NO_SITE
 from fedjob_client._program.joined import JOINED_FILE, JoinedJob
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
+from tests.unit.client.policy.example_member import OPENS
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 
 SERVER = ("http://127.0.0.1:1",)
@@ -38,6 +39,13 @@ def test_it_refuses_small_groups(tmp_path, columns):
 def test_it_refuses_nearly_the_rows_of_an_earlier_job(tmp_path):
     assert without_policy(tmp_path, numbers()).answer(training(label="ill")) == ACCEPTED
     assert without_policy(tmp_path, numbers(159)).answer(training(label="ill")).startswith("statistics.allowSimilar")
+
+
+def test_a_file_that_only_the_own_trainer_reads_needs_a_name_of_its_own(tmp_path):
+    columns = numbers() | {"ward": patients()["ward"]}
+    own = training().model_copy(update={"trainer": OPENS})
+    assert "write `name: own`" in Member(tmp_path, columns, entry={"name": None}, trainers=[OPENS]).answer(own)
+    assert Member(tmp_path, columns, entry={"name": "own"}, trainers=[OPENS]).answer(own) == ACCEPTED
 
 
 def job(uid):

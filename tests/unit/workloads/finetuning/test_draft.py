@@ -51,7 +51,9 @@ def test_contradictory_options_are_refused(folder, arguments, message):
 
 def test_a_federation_gets_a_job_for_the_examples_that_its_sites_offer(folder, monkeypatch):
     def pinned_spec(model, base, _folder, *, lora):
-        parameters = {"base": base, "revision": "c" * 40} | ({"lora": {}} if lora else {})
+        parameters = {"base": base, "revision": "c" * 40, "digest": "sha256:" + "d" * 64} | (
+            {"lora": {}} if lora else {}
+        )
         return {"rounds": 2, "model": {"name": model, "parameters": parameters}}, []
 
     data = {"scans": {"format": "images", "classes": ["cat", "dog"]}}

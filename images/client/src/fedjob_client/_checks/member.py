@@ -2,7 +2,7 @@
 
 ``fedjob-client check`` calls `disclosures` for a job that the policy permits. That prints the consent screen's list of
 what is sent, after the site's values: the summary that the survey would send before round 1, the sums that the
-algorithm asks for in a round, and the fingerprints. The rules on rows apply as in a real job, but a strict site's
+algorithm asks for in a round, and the fingerprints. The rules on rows apply as in a real job, but a site's
 record of the rows that its jobs have used does not change. The argument ``state`` returns the state directory.
 """
 

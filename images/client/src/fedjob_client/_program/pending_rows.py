@@ -1,6 +1,6 @@
 """Keep the rows of a federation's job out of the site's history until the job's first task.
 
-A strict site refuses a set of rows that is nearly equal to one in its history. Another site may still refuse this job.
+A site refuses a set of rows that is nearly equal to one in its history. Another site may still refuse this job.
 It has then revealed nothing, and must not block its corrected version.
 """
 

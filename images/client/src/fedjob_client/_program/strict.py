@@ -29,8 +29,8 @@ from fedjob_client._tables.strict.whole_file import WholeFile, _codes, of_exampl
 from fedjob_client._tables.trainer import TableTrainer, awaits_clearance
 from fedjob_client._training.wrappers import examples_of, table_of
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.data.dataset import Split
-from fedjob_client.errors import RefusedError
+from fedjob_client.data.dataset import Dataset, Split
+from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS
@@ -79,13 +79,23 @@ def guard_rows(
         if history:
             table._keep_history(history)  # noqa: SLF001 - no part of the released class
     elif config.data.name not in SURVEYED:  # arrays or csv; under the other names, a custom trainer reads the files
-        dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else context.load_data()
+        dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else _data_of_own_trainer(context)
         split = dataset.train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
         check_examples(split, offer.min_cell, has_classes=has_classes)
         file, row_sets = _used_examples(context.data, offer, split)
         if history:
             history.use(file, row_sets)
+
+
+def _data_of_own_trainer(context: ClientContext) -> Dataset:
+    """Read the data of a custom trainer for the site's checks. The trainer may not have asked for them."""
+    try:
+        return context.load_data()
+    except DataError as error:
+        problem = f"the site cannot check its file as the data set {context.data.name}"
+        remedy = "if only its own trainer can read it, write `name: own` for it in the site's policy (--site)"
+        raise ColumnError(f"{problem}: {error}; {remedy}", f"{problem}; {remedy}") from error
 
 
 def _has_sent_plain_sums(site: SitePolicy) -> bool:

@@ -1,7 +1,7 @@
 """Describe how a job uses a table, for the checks that depend on it.
 
 Three checks ask `SiteTable.data_use`. The survey before round 1 warns if a regression takes codes such as 1, 2, 3 for
-a quantity, and fits one slope to them. A report hides counts of few patients. And a site with a strict policy records
+a quantity, and fits one slope to them. A report hides counts of few patients. And a site with a policy records
 the groups over which a job sums. The class here answers for a model that takes each column as one input. A workload
 that computes its own variables subclasses it.
 """

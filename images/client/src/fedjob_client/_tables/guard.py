@@ -7,7 +7,7 @@ The policy has already accepted the job's settings. `TableTrainer` calls the che
 3. `TableGuard.check_model`, whenever a model arrives with another preparation. The server writes that and need not
    follow the survey, so the rules are applied again.
 
-A strict site also keeps a history, since the difference between two similar jobs would show single patients.
+A site also keeps a history, since the difference between two similar jobs would show single patients.
 
 Only a member has an offer.
 """
@@ -57,7 +57,7 @@ class TableGuard:
         self._whole_file: WholeFile | None = None
 
     def check_file(self, offer: Offer, terms: StrictTerms) -> None:
-        """Check that the file has the columns that a strict policy names, and offers those that the job lists."""
+        """Check that the file has the columns that a policy names, and offers those that the job lists."""
         data = self.source.config.data
         settings = table_settings(data)
         self._whole_file = read_whole(data, settings, offer, settings.group)
@@ -90,7 +90,7 @@ class TableGuard:
         self.record_rows(feature.key for feature in preparation.features)
 
     def keep_history(self, history: RowHistory) -> None:
-        """Record the job's rows in a strict site's history, now and in each later call of `record_rows`."""
+        """Record the job's rows in a site's history, now and in each later call of `record_rows`."""
         self._history = history
         self.record_rows(column.key for column in usable(self.source.site))
 
@@ -105,7 +105,7 @@ class TableGuard:
         self._history.use(*self.row_sets(input_keys))  # compares them with the earlier ones, and stores them
 
     def row_sets(self, input_keys: Iterable[str]) -> tuple[WholeFile, list[RowSet]]:
-        """Return a strict site's file, and the sets of its rows over which a model with these inputs sums."""
+        """Return a site's file, and the sets of its rows over which a model with these inputs sums."""
         assert self._whole_file is not None
         site = self.source.site
         table = site.train.table
@@ -145,7 +145,7 @@ class TableGuard:
             self._check_limits(train, preparation, encoded=_encoded_columns(dataset, preparation))
 
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:
-        """At a strict site, refuse columns of which some weighted sum is zero in all but a few patients."""
+        """At a site, refuse columns of which some weighted sum is zero in all but a few patients."""
         offer = self.source.offer
         if offer is None:
             return

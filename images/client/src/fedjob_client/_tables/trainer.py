@@ -5,7 +5,7 @@ loaded. The client creates a `TableTrainer` instead. It answers the survey. Each
 `prepare` creates the real trainer for it. A `TableSource` does the reading, and a `TableGuard` applies the site's
 rules.
 
-A strict site refuses a job whose rows differ from those of an earlier one by only a few patients.
+A site refuses a job whose rows differ from those of an earlier one by only a few patients.
 
 In a project of three or more sites, a member reads no row while it loads the job, since a refusal would name it. The
 table stays closed until the sites have agreed on a clearance, and it announces 1 as its number of rows.
@@ -145,7 +145,7 @@ class TableTrainer:
             raise RefusedError("project: the sites have not accepted this analysis; run it through the project's hub")
 
     def _keep_history(self, history: RowHistory) -> None:
-        """Record the job's rows in a strict site's history, now and whenever the server chooses other columns."""
+        """Record the job's rows in a site's history, now and whenever the server chooses other columns."""
         if self.num_examples != 0:
             self._guard.keep_history(history)
 

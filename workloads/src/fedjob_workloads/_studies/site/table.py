@@ -76,7 +76,7 @@ from fedjob_workloads._studies.site.surveyed_rows import (
 from fedjob_workloads._studies.site.withholding import only_described, with_withheld
 
 Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
-"""A strict site's check of a study, given the columns that it reads and the patient of each row."""
+"""A site's check of a study, given the columns that it reads and the patient of each row."""
 
 
 class StudyTable(SiteTable):

@@ -37,13 +37,11 @@ from fedjob_client._datasets.media.unused_columns import naming_keys, with_unuse
 from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._datasets.reading.kinds import kind_by_form, kind_by_variety
 from fedjob_client._datasets.reading.reader import naming
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client.data.dataset import Array
-from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
+from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
 
 _NAME_THEM: Final = "name it in data.parameters.text, or use prompt and answer, or messages"
 _log = logging.getLogger(__name__)
@@ -94,10 +92,6 @@ def list_texts(path: Path, settings: TextsParameters, offer: Offer | None, *, on
     group = None if settings.group is None else records.key(settings.group, "group")
     if label is not None and label in (*form.values(), group):
         raise SettingsError(f"data.parameters.label: column {label!r} is also the text or the group; name another")
-    if offer:
-        checked_roles = form.keys() - {"answer", "messages"}
-        for role in sorted(offer.chosen & checked_roles):
-            _refuse_identifiers(records, form[role], role)
     read = Examples(records.cells([records.key(key, role) for role, key in form.items()]), form)
     keys, is_usable = _scan(read, records.rows, records.name, records.line_of, settings.max_characters)
     empty = np.flatnonzero(~is_usable)
@@ -145,19 +139,6 @@ def _with_tools(records: Records, form: dict[str, str]) -> dict[str, str]:
         return form
     cells = records.cells([*form.values()])
     return {**form, "tools": "tools"} if Examples(cells, form).message_lists(cells(0)) else form
-
-
-def _refuse_identifiers(records: Records, key: str, role: str) -> None:
-    """Refuse a column of names or dates that only the job calls a text."""
-    filled = [text for text in records.texts(key, MAX_LEVELS) if text.strip()]
-    if not filled:
-        return
-    distinct = list(dict.fromkeys(filled))
-    kind = kind_by_form(key, distinct, len(distinct), len(filled))
-    kind = kind or kind_by_variety(distinct, len(distinct), len(filled))
-    if kind in (Kind.DATE, Kind.IDENTIFIER):
-        remedy = f"if it has none, name it as {role} in the site's policy"
-        raise RefusedError(f"data: column {key!r} has identifiers or dates, which a job cannot use; {remedy}")
 
 
 def _scan(

@@ -1,4 +1,4 @@
-"""Apply a strict site's rule on small groups to a matrix of examples.
+"""Apply a site's rule on small groups to a matrix of examples.
 
 A sum or a gradient over a small group would show its patients' rows. One column can form such a group, and so can
 several together: if ``dose`` equals ``planned_dose`` in all but one row, their difference picks that row. A site

@@ -1,4 +1,4 @@
-"""Remember which rows a strict site's jobs have used, and refuse a job that differs by only a few patients.
+"""Remember which rows a site's jobs have used, and refuse a job that differs by only a few patients.
 
 If one job sums over 200 patients and the next over 199 of them, a subtraction gives the last patient's row. So before
 the site's client sends anything, it compares the job's sets of rows with all earlier ones, and stores them.

@@ -1,6 +1,6 @@
 """Recognise rows across versions of a file, and compare the sets of rows of two jobs.
 
-A strict site refuses a job if one of its sets differs from an earlier job's by a few patients, since a subtraction
+A site refuses a job if one of its sets differs from an earlier job's by a few patients, since a subtraction
 would show these. Equal sets are harmless. The file may have been sorted or exported anew in between, so a row is
 identified by a token. This module does no I/O.
 """

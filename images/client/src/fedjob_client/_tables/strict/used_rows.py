@@ -1,6 +1,6 @@
 """List the sets of rows over which a job on a table sums.
 
-A strict site compares these sets with those of its earlier jobs: if two differ by one patient, the difference of
+A site compares these sets with those of its earlier jobs: if two differ by one patient, the difference of
 their sums is that patient's row. A job sums over its analysed rows, over groups such as the smokers, and over the rows
 in which a column has a value.
 """

@@ -1,4 +1,4 @@
-"""Read a strict site's file as its policy alone describes it, whatever a job reads of it.
+"""Read a site's file as its policy alone describes it, whatever a job reads of it.
 
 The site's client does this once for each job, for two purposes. It checks that the columns which the policy names still
 exist, so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site recognises
