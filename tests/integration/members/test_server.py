@@ -241,7 +241,8 @@ def test_a_first_session_with_default_settings_learns_digits_and_clients_keep_th
 def test_a_session_that_no_client_can_run_fails_with_their_reason_and_the_next_one_runs(tmp_path: Path):
     patients = tmp_path / "patients.csv"
     patients.write_text("\n".join(["age,outcome", *(f"{age},{int(age > 50)}" for age in range(99))]), encoding="utf-8")
-    spec = {"data": {"name": "patients"}, "model": {"name": "logistic"}, "evaluation": {"modes": ["Clients"]}}
+    data = {"name": "patients", "parameters": {"scale": 100}}
+    spec = {"data": data, "model": {"name": "logistic"}, "evaluation": {"modes": ["Clients"]}}
     file = write_manifest(
         tmp_path, manifest("sites", rounds=1, clientGroups=[{"name": "sites", "replicas": 1}], **spec)
     )
