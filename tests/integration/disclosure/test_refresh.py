@@ -3,7 +3,6 @@
 import pandas as pd
 import pytest
 
-from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._program.project import screening
 from tests.integration.disclosure.patients import patients
 from tests.support.disclosure.project import LocalProject
@@ -30,7 +29,6 @@ def test_new_patients_stay_out_of_an_analysis_until_they_pass(tmp_path):
     assert (estimates(again), waits(again)) == (estimates(before), True)
     assert (again.report.flow["offered"], again.report.flow["analysed"]) == (180, 180)
     assert again.report.project["withdrawn"] == 0
-    assert ProjectHistory(tmp_path / "north" / "projects" / "risk").standing().refusals == 0
 
     other = project.fit("marker ~ 1")
     assert (other.report.flow["analysed"], waits(other)) == (201, False)

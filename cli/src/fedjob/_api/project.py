@@ -1,4 +1,4 @@
-"""The class `Project` of the Python API, with which a researcher runs analyses that the sites have approved once.
+"""The class `Project` of the Python API, with which a researcher runs the analyses that the sites approve.
 
 Each call asks the hub. An analysis is drafted and signed here, and runs as an ordinary job on the coordinator's machine
 or cluster.
@@ -14,16 +14,21 @@ from typing_extensions import override
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import bullets, heading
 from fedjob._api.fit_arguments import check_project_arguments
-from fedjob._api.job import split_parameters
+from fedjob._api.listed import requested_tables
 from fedjob._api.records import Records
 from fedjob._api.report import Report
 from fedjob._errors import FedjobError, ResultError, UsageError
 from fedjob._federation.project_draft import draft_request
-from fedjob._federation.project_overview import analysis_row, gap_notes, project_column_rows, project_site_rows
+from fedjob._federation.project_overview import (
+    analysis_row,
+    gap_notes,
+    listed_rows,
+    project_column_rows,
+    project_site_rows,
+)
 from fedjob._federation.projects import ProjectAccess
 from fedjob._federation.request_waiting import RequestWaiter
 from fedjob._local.locations import location, written
-from fedjob._manifest.request import TablesRequest
 from fedjob._observer import observer, warn
 from fedjob._results.workload import FileFormat, workload_formats
 from fedjob_operator._report.transfer import unpacked
@@ -58,12 +63,14 @@ class Project:
     ) -> Report:
         """Run an analysis on the project's sample, and return its report, as `fedjob.fit` does for files.
 
-        If the analysis has to wait, the logger `fedjob` says for whom. It goes on if this call is interrupted.
+        An analysis that the project does not list waits for each site's steward. The call then prints for whom,
+        through the logger `fedjob`. The analysis goes on if this call is interrupted.
 
         Args:
-            formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`. Omit it to predict a
-                `label`.
-            name: The beginning of the job's name, which the sites see. Default: the project's name.
+            formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`. Or the name of a listed
+                analysis. Omit it to predict a `label`.
+            name: The beginning of the job's name, which the sites see. Default: the project's name. Without `formula`
+                and `label`: the name of a listed analysis.
             model: A built-in model. Default: chosen by the outcome.
             privacy: Only `columns` of `spec.privacy`. The project decides on secure aggregation.
             local_baseline: Must be false: neither studies nor trees have one.
@@ -76,23 +83,27 @@ class Project:
             JobFailedError: If the analysis is refused or fails. The message has the cause and a way on.
             WaitTimeoutError: If the time is over. `report` gets the result later.
         """
-        check_project_arguments(formula, parameters, exception)
-        access = self._access
-        waiter = RequestWaiter(access, self.name, timeout)
-        data_parameters, study = split_parameters({"formula": formula, **parameters})
-        request = TablesRequest(
-            tables=(), parameters=data_parameters, folder=Path.cwd(), model=model, privacy=privacy, study=study
-        )
-        view = access.project(self.name)
-        draft = draft_request(access.federation, view, request, name=name, local_baseline=local_baseline)
-        for line in draft.warnings:
-            warn(line)
-        submission = access.signed(view.project, draft.analysis, draft.subject, exception)
-        submitted = waiter.retrying(partial(access.submit, self.name, submission))
-        report = self._report(waiter, submitted, draft.notes)
+        waiter = RequestWaiter(self._access, self.name, timeout)
+        arguments = {"formula": formula, "model": model, "privacy": privacy, **parameters}
+        report = self._report(waiter, *self._submit(waiter, arguments, name, exception, local_baseline=local_baseline))
         for line in report.warnings:
             warn(line)
         return report
+
+    def request(
+        self, formula: str | None = None, *, name: str | None = None, exception: str | None = None, **arguments: Any
+    ) -> int:
+        """Ask for an analysis as `fit` does, but return its number at once. `report` gets its result later.
+
+        Request several that the project does not list, and each steward can approve them in one step.
+        """
+        waiter = RequestWaiter(self._access, self.name, None)
+        submitted, _ = self._submit(waiter, {"formula": formula, **arguments}, name, exception)
+        return submitted.number
+
+    def listed(self) -> Records[None]:
+        """Return a record for each analysis in the project's file, with the name by which `fit` runs it."""
+        return Records(listed_rows(self._access.project(self.name).project), details=None)
 
     def columns(self) -> Records[dict[str, Any]]:
         """Return a record for each column, with its shares of missing values. `details` has the project's document."""
@@ -138,6 +149,27 @@ class Project:
     def cancel(self, number: int) -> None:
         """Stop one of your analyses, unless it has ended."""
         self._access.cancel(self.name, self._request(number))
+
+    def _submit(
+        self,
+        waiter: RequestWaiter,
+        arguments: Mapping[str, Any],
+        name: str | None,
+        exception: str | None,
+        *,
+        local_baseline: bool = False,
+    ) -> tuple[RequestView, Sequence[str]]:
+        """Draft, sign and queue an analysis, and return it with the notes for its report."""
+        access = self._access
+        parameters = {key: value for key, value in arguments.items() if key not in ("formula", "model", "privacy")}
+        check_project_arguments(arguments["formula"], parameters, exception)
+        view = access.project(self.name)
+        request, name = requested_tables(view.project, arguments, name)
+        draft = draft_request(access.federation, view, request, name=name, local_baseline=local_baseline)
+        for line in draft.warnings:
+            warn(line)
+        submission = access.signed(view.project, draft.analysis, draft.subject, exception)
+        return waiter.retrying(partial(access.submit, self.name, submission)), draft.notes
 
     def _request(self, number: int) -> RequestView:
         for request in self._access.requests(self.name):

@@ -75,6 +75,10 @@ def propose(name: str, file: Path, cluster: Cluster | None) -> None:
     refusing = [site for site in view.sites if site.verdict is Verdict.REFUSED]
     lines += [f"warning: {line}" for line in project_obstacles(project.name, refusing)]
     lines += [f"note: {note}" for note in gap_notes(project)]
+    asking = [site for site, offer in view.offers.items() if not (offer and offer.trusts_researchers)]
+    if asking:
+        which = "an analysis that is not listed" if project.analyses else "analyses lists nothing, so each analysis"
+        lines.append(f"note: {which} will wait for a person at {shortened(asking, 10)}")
     if project.refresh and project.name in revisions and len(project.sites) >= MIN_PARTIES:
         lines.append(f"note: {REFRESH_RULE}")
     if len(project.sites) < MIN_PARTIES:

@@ -27,7 +27,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._observer import Observer, inform, observed_by, observed_thread, observer, warn
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.requested_job import UnfitRequestError, queued_job
+from fedjob_operator._build.requested_job import UnfitRequestError, may_wait_for_people, queued_job
 from fedjob_operator._core.federation.projects import failure_for_researcher
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.project_api import QueuedRequest, RequestFailure, RequestQueue
@@ -94,28 +94,31 @@ class RequestedRuns:
                     self._start(queued, queue.projects[queued.project])
 
     def _start(self, queued: QueuedRequest, project: Project) -> None:
-        waits_for_people = queued.request.exception is not None  # perhaps for days, so it stays out of the line
+        # That can take days, so such a run stays out of the line.
+        waits_for_people = may_wait_for_people(queued, project, self._federation.name)
         before = None if waits_for_people else self._newest.get(project.name)
-        thread = observed_thread(partial(self._serve, queued, project, before))
+        thread = observed_thread(partial(self._serve, queued, project, before, is_in_line=not waits_for_people))
         self._threads[queued.request.id] = thread
         if not waits_for_people:
             self._newest[project.name] = thread
         thread.start()
 
-    def _serve(self, queued: QueuedRequest, project: Project, before: threading.Thread | None) -> None:
+    def _serve(
+        self, queued: QueuedRequest, project: Project, before: threading.Thread | None, *, is_in_line: bool
+    ) -> None:
         if before:
             before.join()
-        failure = self._outcome(queued, project)
+        failure = self._outcome(queued, project, is_in_line=is_in_line)
         if failure and not self._closing.is_set():
             path = REQUEST_FAILURE_PATH.format(request=queued.request.id)
             with suppress(FedjobError):  # then the request stays listed
                 self._hub.request("PUT", path, failure.model_dump_json(by_alias=True).encode())
 
-    def _outcome(self, queued: QueuedRequest, project: Project) -> RequestFailure | None:
+    def _outcome(self, queued: QueuedRequest, project: Project, *, is_in_line: bool) -> RequestFailure | None:
         """Run the job of a request to its end, and return its failure."""
         run = RunFolder(self._federation.path / "analyses" / project.name / f"{queued.number}-{queued.request.id[:8]}")
         try:
-            job = self._run(queued_job(queued, project, self._federation.name), run, queued)
+            job = self._run(queued_job(queued, project, self._federation.name), run, queued, is_in_line=is_in_line)
         except UnfitRequestError as error:
             return error.failure
         except JobStoppedError:
@@ -126,7 +129,7 @@ class RequestedRuns:
         inform(f"{run.path}, for {queued.request.researcher}: {job.status.phase}: {job.status.message}")
         return failure_for_researcher(job.metadata.name, job.status) if job.status.phase is Phase.FAILED else None
 
-    def _run(self, job: FederatedJob, run: RunFolder, queued: QueuedRequest) -> FederatedJob:
+    def _run(self, job: FederatedJob, run: RunFolder, queued: QueuedRequest, *, is_in_line: bool) -> FederatedJob:
         exists = run.job_file.exists()
         if queued.job is not None and not exists:
             raise JobStoppedError("its run is gone")
@@ -140,7 +143,7 @@ class RequestedRuns:
             link=self._link,
         )
         # A runner without a fork server starts its own, once the sites have approved.
-        with nullcontext() if queued.request.exception else borrowed_fork_server() as forks:
+        with borrowed_fork_server() if is_in_line else nullcontext() as forks:
             with self._lock, observed_by(_WarningsOnly()):
                 if self._closing.is_set():
                     raise JobStoppedError("interrupted")

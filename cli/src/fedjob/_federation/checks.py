@@ -27,6 +27,8 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._federation.analyses import is_analysis
+from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._policy.script_commands import listed_entry
 from fedjob_protocol._privacy.settings import MIN_PARTIES
@@ -117,6 +119,19 @@ class CatalogueComparison:
         plan = "waits for" if len(self.offers) < min_sites(self.job.spec) else "may run without"
         return [f"yet to join: {shortened(self.awaited, MAX_NAMED)}; the job {plan} them, and their data are unchecked"]
 
+    def approval_notes(self) -> list[str]:
+        """Return a note on the sites that ask a person about an analysis, although they may train without asking."""
+        if not is_analysis(self.config):
+            return []
+        project = self.config.project
+        asking = [
+            site
+            for site, offer in self.offers.items()
+            if not offer.trusts_researchers or (offer.approval is ApprovalMode.ASK and not project)
+        ]
+        unless = f"{project} lists it" if project else "the site has approved it in advance"
+        return [f"{shortened(asking, MAX_NAMED)}: this analysis waits for a person, unless {unless}"] if asking else []
+
     def _refusals(self, sent: Sequence[str]) -> Findings:
         spec = self.job.spec
         federation_size = len(sites_of(spec)) + len(self._left_out)
@@ -180,6 +195,6 @@ def check_offers(job: FederatedJob, offers: Offers, code: Code, *, sends_code: b
     sent = comparison.classes_to_send(code, is_wanted=sends_code)
     for line in comparison.check(sent):
         warn(f"warning: {line}")
-    for line in comparison.notes():
+    for line in (*comparison.notes(), *comparison.approval_notes()):
         inform(f"note: {line}")
     return bool(sent)

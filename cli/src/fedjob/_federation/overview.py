@@ -99,6 +99,7 @@ def _terms(offer: SiteOffer | None) -> list[str]:
         "bases": offer.bases,
         "algorithms": offer.algorithms,
         "approval": [offer.approval],
+        "unlisted analyses": ["as any other job" if offer.trusts_researchers else "wait for a person"],
         "allows": [*code, *offer.allow, *offer.consents],
     }
     for name, data in offer.data.items():

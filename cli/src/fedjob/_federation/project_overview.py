@@ -78,6 +78,15 @@ def gap_notes(project: Project) -> Iterator[str]:
         )
 
 
+def listed_rows(project: Project) -> list[dict[str, Any]]:
+    """Return a row for each analysis in a project's file."""
+    rows = []
+    for entry in project.analyses:
+        settings = entry.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude={"name"})
+        rows.append({"name": entry.name, "analysis": "; ".join(f"{key}: {value}" for key, value in settings.items())})
+    return rows
+
+
 def analysis_row(request: RequestView) -> dict[str, Any]:
     """Return the row of an analysis."""
     return {

@@ -52,10 +52,13 @@ class RequestWaiter:
         """Return a request once it has its results; raise `JobFailedError` if it fails."""
         self._subject = f"analysis {view.number} of {self._project}"
         self._way_on = f"it goes on, so call report({view.number}) later, or cancel({view.number})"
+        has_awaited_person = False
         try:
             while view.state in (RequestState.WAITING, RequestState.RUNNING):
                 if view.waits_for:
-                    self._note(f"waits for {'; '.join(view.waits_for)}", QUIET_SECONDS)
+                    is_news = view.awaits_person and not has_awaited_person  # that can take days, so tell it at once
+                    has_awaited_person |= view.awaits_person
+                    self._note(f"waits for {'; '.join(view.waits_for)}", 0 if is_news else QUIET_SECONDS)
                 else:
                     self._note("is running at all its sites", QUIET_RUNNING_SECONDS)
                 view = self.retrying(partial(self._next_view, view))

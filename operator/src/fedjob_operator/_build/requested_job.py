@@ -20,6 +20,8 @@ from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._codes.errors import FedJobError, shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._federation.analyses import analysis_in
+from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.project_api import MAX_FAILURE, QueuedRequest, RequestFailure
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
@@ -67,9 +69,26 @@ def requested_job(analysis: RequestedAnalysis, project: Project, federation: str
 
 def subject_of(job: FederatedJob) -> str:
     """Return the digest that a researcher signs for a job of `requested_job`."""
+    return request_subject(_scope_of(job))
+
+
+def may_wait_for_people(queued: QueuedRequest, project: Project, federation: str) -> bool:
+    """Return whether the sites may ask their stewards about a request. Only they know what these have approved."""
+    if queued.request.exception is not None:
+        return True
+    if queued.is_trusted:
+        return False
+    try:
+        job = requested_job(parse_analysis(queued.analysis), project, federation)
+        return project.listed_as(analysis_in(_scope_of(job))) is None
+    except (UnfitRequestError, ValueError):  # it fails at once
+        return False
+
+
+def _scope_of(job: FederatedJob) -> JobScope:
     metadata = job.metadata.model_copy(update={"uid": "requested"})  # the subject leaves it out
     accepted = job.model_copy(update={"metadata": metadata, "status": FederatedJobStatus(layout=layout(job.spec))})
-    return request_subject(analysis_of(accepted, Pins(job.spec.rounds, code=None, init_from=None)))
+    return analysis_of(accepted, Pins(job.spec.rounds, code=None, init_from=None))
 
 
 def queued_job(queued: QueuedRequest, project: Project, federation: str) -> FederatedJob:

@@ -117,6 +117,8 @@ class RequestView(Answer):
     exception: ShortText | None = None
     state: RequestState
     waits_for: tuple[Line, ...] = ()
+    awaits_person: bool = False
+    """True while some site has yet to approve its job."""
     failure: RequestFailure | None = None
     files: tuple[FileInfo, ...] = ()
 
@@ -138,6 +140,8 @@ class QueuedRequest(Answer):
     """A `RequestedAnalysis`. The runner parses each one apart, so one that it cannot read blocks no other."""
     job: Identifier | None = None
     """The job that was announced for it. No other job can serve it."""
+    is_trusted: bool = False
+    """True if no site of its project asks a person about an unlisted analysis."""
 
 
 class RequestQueue(Answer):

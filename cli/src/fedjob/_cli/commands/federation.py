@@ -114,10 +114,10 @@ def login_command(invitation: Path, server_ca: Path | None, insecure: bool) -> N
 @click.argument("file", metavar="FILE", type=PathType(dir_okay=False))
 @ON_CLUSTER
 def propose_command(name: str, file: Path, cluster: "Cluster | None") -> None:
-    """Ask the sites to approve a project once, for all its analyses.
+    """Ask the sites to approve a project, with the analyses that it lists.
 
-    FILE is YAML with name, purpose, researchers, data, columns and until. To amend the project, change the file and
-    propose it again.
+    FILE is YAML with name, purpose, researchers, data, columns, analyses and until. To amend the project, change the
+    file and propose it again.
     """
     from fedjob._cli.projects import propose
 

@@ -27,7 +27,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import Announcement
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import JobState
+from fedjob_protocol._federation.jobs import JobState, Verdict
 from fedjob_protocol._federation.project_api import (
     QueuedRequest,
     RequestFailure,
@@ -111,6 +111,7 @@ class RequestService:
                 number=request.number,
                 analysis=request.analysis,
                 job=request.job,
+                is_trusted=self._is_trusted(projects[request.project]),
             )
             for request in self._store.open_requests()
             if request.analysis is not None
@@ -237,6 +238,7 @@ class RequestService:
             exception=request.signed.exception,
             state=progress,
             waits_for=tuple(lines),
+            awaits_person=self._awaits_person(request),
             failure=request.failure,
             files=request.files,
         )
@@ -245,7 +247,16 @@ class RequestService:
         state = self._state
         sites = self._store.projects[request.project].sites(state.members, state.connected)
         job = state.job_of(request)
-        return waits_for(request, sites, state.job_view(job.uid) if job else None, self._store.open_requests())
+        in_line = (other for other in self._store.open_requests() if not self._awaits_person(other))
+        return waits_for(request, sites, state.job_view(job.uid) if job else None, in_line)
+
+    def _awaits_person(self, request: HubRequest) -> bool:
+        job = self._state.job_of(request) if request.is_open else None
+        sites = self._state.job_view(job.uid).sites if job else ()
+        return any(site.verdict is Verdict.AWAITING_APPROVAL for site in sites)
+
+    def _is_trusted(self, project: HubProject) -> bool:
+        return all(offer and offer.trusts_researchers for offer in map(self._state.offer_of, project.document.sites))
 
 
 def _as_readable(project: HubProject, caller: str, request: HubRequest) -> HubRequest:

@@ -1,4 +1,4 @@
-"""A site's durable record of a project's analyses: its ledger, whose turn it is, and how many were refused.
+"""A site's durable record of a project's analyses: its ledger, whose turn it is, and why some were refused.
 
 The ledger has no data, and all sites must judge the next analysis against the same one. They achieve that by a
 two-phase commit:
@@ -15,7 +15,7 @@ next analysis has taken all turns has revealed nothing, and is replaced. This mo
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from filelock import FileLock
 from pydantic import ValidationError
@@ -27,8 +27,6 @@ from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer
 
 FILE: Final = "history.json"
-MAX_REFUSALS: Final = 20
-"""Each refusal tells that some group is small, so after this many a person has to approve the project again."""
 KEPT_CAUSES: Final = 100
 LOCK_SECONDS: Final = 60.0
 
@@ -59,8 +57,6 @@ class HistoryRecord(Answer):
     """The job that may change the ledger."""
     committed: LedgerEntry = LedgerEntry()
     pending: LedgerEntry | None = None
-    charged: tuple[str, ...] = ()
-    """The digests of the analyses that were begun, but not accepted in full."""
     causes: tuple[tuple[str, str], ...] = ()
     """For the site's people: the digest of each recently refused job's analysis, with the refusal."""
     paused: str | None = None
@@ -69,14 +65,6 @@ class HistoryRecord(Answer):
     """True if a person has approved the project again despite that."""
     has_plain_sums: bool = False
     """True if sums have left without a ledger, as in a project of two sites."""
-
-
-class Standing(NamedTuple):
-    """What a steward is told about the history."""
-
-    refusals: int
-    limit: int
-    paused: str | None
 
 
 class ProjectHistory:
@@ -92,11 +80,6 @@ class ProjectHistory:
             if not self._file.exists():
                 return HistoryRecord()
             return HistoryRecord.model_validate_json(retry_while_busy(self._file.read_bytes))
-
-    def standing(self) -> Standing:
-        """Return the number of refusals since the last approval, and why the project is paused."""
-        record = self.read()
-        return Standing(len(record.charged), MAX_REFUSALS, record.paused)
 
     def ledgers(self) -> list[str]:
         """Return the committed ledger and the pending one, as far as they exist. The last one has the most columns."""
@@ -117,35 +100,18 @@ class ProjectHistory:
         finally:
             self._lock.release()
 
-    def renew(self, *, keeps_refusals: bool = False) -> None:
-        """Follow a new approval: forget the refusals, and let a paused project go on."""
+    def renew(self) -> None:
+        """Follow a new approval: let a paused project go on."""
         with self.locked() as record:
-            accepts_change = record.accepts_change or record.paused is not None
-            charged = record.charged if keeps_refusals else ()
-            self._change(record, charged=charged, paused=None, accepts_change=accepts_change)
+            self._change(record, paused=None, accepts_change=record.accepts_change or record.paused is not None)
 
-    def take_turn(self, job: str, charge: str | None) -> HistoryRecord:
-        """Give a job the turn, unless the analysis with the digest ``charge`` would exceed the limit on refusals.
-
-        An exception, which a person has approved, has no charge.
-        """
-        again = "the site's steward can approve the project again"
+    def take_turn(self, job: str) -> HistoryRecord:
+        """Give a job the turn, unless the project is paused."""
         with self.locked() as record:
             if record.paused:
                 raise RefusedError(f"project: it is paused: {record.paused}")
-            is_new = charge is not None and charge not in record.charged
-            if is_new and len(record.charged) >= MAX_REFUSALS:
-                problem = f"{MAX_REFUSALS} analyses were refused in whole or in part, which is the limit"
-                raise RefusedError(f"project: {problem}; {again}")
             self._change(record, turn=job)
             return record
-
-    def charge(self, job: str, charge: str) -> None:
-        """Count the analysis of the job that has the turn as refused until it is committed."""
-        with self.locked() as record:
-            self.check_turn(job)
-            if charge not in record.charged:
-                self._change(record, charged=(*record.charged, charge))
 
     def note_refusal(self, analysis: str, cause: str) -> None:
         """Remember why the sites have refused a job's analysis."""
@@ -165,13 +131,11 @@ class ProjectHistory:
             if record.committed != entry:
                 self._change(record, committed=base, pending=entry)
 
-    def commit(self, job: str, refund: str | None) -> None:
-        """Commit a job's pending entry, and no longer count the analysis with the digest ``refund`` as refused."""
+    def commit(self, job: str) -> None:
+        """Commit a job's pending entry."""
         with self.locked() as record:
             self.check_turn(job)
-            charged = tuple(charge for charge in record.charged if charge != refund)
-            entry = record.pending or record.committed
-            self._change(record, committed=entry, pending=None, charged=charged, accepts_change=False)
+            self._change(record, committed=record.pending or record.committed, pending=None, accepts_change=False)
 
     def pause(self, reason: str) -> None:
         """Refuse all analyses until `renew`, unless a person has accepted the risk already."""

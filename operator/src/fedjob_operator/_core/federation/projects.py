@@ -1,6 +1,6 @@
 """End a job of a project at the first refusal, and word its failure for the researcher who waits for it.
 
-The sites have approved a project once, so no person looks at its jobs, and waiting would change nothing.
+A refusal follows from the project and the rules, which no approval of the job changes, so waiting would not help.
 """
 
 import re

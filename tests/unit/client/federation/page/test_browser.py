@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client._policy.project_history import MAX_REFUSALS, ProjectHistory
+from fedjob_client._policy.project_history import ProjectHistory
 from tests.support.browser import browser_tab
 from tests.unit.client.federation.approval.hospital import a_study
 from tests.unit.client.federation.projects.site import NAME, a_project
@@ -32,15 +32,17 @@ def test_markup_stays_text_while_the_steward_decides(site, url, tab):
     tab.press("Lift the bar on ada")
     assert site.ask() == "Approved"
 
-    history = ProjectHistory(site.folder.project_folder(NAME))
-    for number in range(MAX_REFUSALS):
-        history.take_turn("job", charge=str(number))
-        history.charge("job", str(number))
+    site.edit(trustResearchers=False)
+    site.ask(site.study("ill ~ arm"))
     tab.follow("Overview")
-    tab.follow("has reached its limit")
-    assert f": 0 of at most {MAX_REFUSALS}" in tab.press("Renew the limit")
-    history.pause("a group has become too small")
-    assert "nothing was approved" in tab.press("Renew the limit")
+    tab.follow(NAME)
+    site.ask(site.study("ill ~ age + arm"))
+    assert "nothing was approved" in tab.press("Approve these analyses")
+    assert "You have approved these analyses" in tab.press("Approve these analyses")
+    assert site.answer() == "Approved"
+
+    site.edit(trustResearchers=True)
+    ProjectHistory(site.folder.project_folder(NAME)).pause("a group has become too small")
     tab.follow("Overview")
     tab.follow("is paused")
     tab.press("Accept the risk and go on")

@@ -9,7 +9,7 @@ from fedjob_client._federation.approval import commands
 from fedjob_client._federation.projects import ending, review
 from fedjob_client._federation.projects.consent import changes
 from fedjob_client._federation.projects.desk import ProjectDesk
-from fedjob_client._policy.project_history import MAX_REFUSALS, ProjectHistory
+from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import SettingsError
 from tests.unit.client.federation.approval.hospital import COLUMNS, SECURE, SITES, an_analysis
 from tests.unit.client.federation.projects.site import KEYS, NAME, a_project
@@ -206,15 +206,8 @@ def test_a_rejection_during_the_freezing_wins(site, monkeypatch):
 
 
 @pytest.mark.costly
-def test_approving_again_renews_the_refusals_and_ends_a_pause_that_was_shown(approved, typed):
+def test_approving_again_ends_a_pause_that_was_shown(approved, typed):
     history = ProjectHistory(approved.folder.project_folder(NAME))
-    for number in range(MAX_REFUSALS):
-        history.take_turn("job", charge=str(number))
-        history.charge("job", str(number))
-    approved.accept(a_project(revision=2))  # an amendment renews nothing
-    assert "reached its limit" in typed("jobs")
-    assert "0 of at most 20" in typed("approve", NAME)
-
     history.pause("a group has become too small")
     assert "is paused" in approved.ask()
     assert "can reveal a patient" in typed("approve", NAME, "--digest", approved.project.digest)

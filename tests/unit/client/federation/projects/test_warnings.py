@@ -25,10 +25,14 @@ def hold_out(site, share):
     site.edit(data={"patients": table | {"heldOut": share}})
 
 
-def test_the_screen_says_that_researchers_must_be_trusted(site):
-    site.propose()
-    for part in ("stop accidents and simple attempts", "only researchers whom you trust", "The researchers can work"):
-        assert part in site.screen()
+def test_only_a_site_that_trusts_researchers_reads_that_they_can_read_single_patients(site, typed):
+    site.accept()
+    site.ask()
+    for text in (site.screen(), site.show(), typed("jobs")):
+        assert "can read the values of single patients" in text
+    site.edit(trustResearchers=False, approval="Policy")
+    assert "can read the values" not in site.screen()
+    assert "Any other waits for your approval" in site.screen()
 
 
 def test_a_steward_who_allows_an_overlap_is_warned_and_the_hub_is_told(site, typed, caplog):

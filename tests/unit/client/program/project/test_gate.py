@@ -1,4 +1,4 @@
-"""A site sends no sum before the verdict, and counts the refusals."""
+"""A site sends no sum before the verdict."""
 
 import json
 import re
@@ -6,7 +6,6 @@ import re
 import pytest
 
 from fedjob_client._cohort import changes
-from fedjob_client._policy import project_history
 from fedjob_client._program.answers import described
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
@@ -28,7 +27,6 @@ async def test_three_women_at_each_site_are_enough_and_no_site_tells_its_rows(si
     assert job.survey.sites[0].summary.rows == sum(ROWS.values())
     plain_numbers = set(map(int, re.findall(r'(?<!"size"): (\d+)[,}]', json.dumps(job.answers))))
     assert plain_numbers.isdisjoint(ROWS.values())
-    assert {sites.history(site).standing().refusals for site in SITES} == {0}
 
 
 @pytest.mark.costly
@@ -75,18 +73,6 @@ async def test_a_refusal_names_no_site_and_is_audited(sites):
     answer = MemberAnswer(boot_id="boot", status=200, body=json.dumps(job.answers[-1]))
     assert described(request, answer, job.scope.config, {}).refused == refusal
     assert not any(sites.history(site).has_sent_sums() for site in SITES)
-
-
-@pytest.mark.costly
-async def test_refusals_are_limited_until_the_stewards_renew_and_repeats_are_free(sites, monkeypatch):
-    monkeypatch.setattr(project_history, "MAX_REFUSALS", 2)
-    for formula in (ONE_PATIENT, ONE_PATIENT, f"{ONE_PATIENT} + sex", ONE_PATIENT):
-        assert (await sites.verdict(formula)).refusal
-    for site in SITES:
-        with pytest.raises(SiteRefusalError, match=f"{site}: .* approve the project again"):
-            await sites.verdict("pressure ~ age")
-        sites.history(site).renew()
-    assert (await sites.verdict("pressure ~ age")).clearance
 
 
 @pytest.mark.costly
@@ -142,11 +128,3 @@ async def test_two_sites_keep_their_own_rules_unless_they_grant_an_exception(sit
     assert not sites.history("north").has_sent_sums()
     await job.ask("north", SurveyStatistic(), Question(), is_masked=False)
     assert sites.history("north").has_sent_sums()
-
-
-async def test_an_analysis_counts_from_its_first_counts_and_not_before(sites):
-    job = await sites.job("pressure ~ age")
-    terms = (await job.step(Transcript())).terms
-    assert {sites.history(site).standing().refusals for site in SITES} == {0}
-    await job.step(Transcript(terms=terms))
-    assert {sites.history(site).standing().refusals for site in SITES} == {1}

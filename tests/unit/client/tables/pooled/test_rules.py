@@ -195,7 +195,6 @@ def test_a_small_group_in_an_optional_figure_is_withheld(tmp_path):
     assert set(sites.ask("weight ~ crp", **settings).withheld) == {"eligible", "gaps crp"}
     first, second = (sites.ask("weight ~ age", describe=["a", "stage"], by="sex") for _ in range(2))
     assert first.withheld == second.withheld == ("overall a", "by group a")
-    assert (first.withholds_new, second.withholds_new) == (True, False)
 
 
 @pytest.mark.parametrize("is_pooled_first", [True, False])

@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from fedjob_client._federation.approval import standing_review
-from fedjob_client._federation.approval.assessment import AWAITS_HUB, Assessment, assess, if_approved
+from fedjob_client._federation.approval.assessment import AWAITS_HUB, UNLISTED, Assessment, assess, if_approved
 from fedjob_client._federation.approval.code_listing import code_sections
 from fedjob_client._federation.approval.code_review import review_lines
 from fedjob_client._federation.approval.comparison import kept_comparison
@@ -34,6 +34,13 @@ from fedjob_client._federation.approval.standing import PREFIX, StandingApproval
 from fedjob_client._federation.approval.standing_limits import MEANING, Limits
 from fedjob_client._federation.approval.summary import summary_lines
 from fedjob_client._federation.approval.trial import findings
+from fedjob_client._federation.approval.waiting_analyses import (
+    Waiting,
+    digest_of_all,
+    waiting_in,
+    waiting_lines,
+    with_waiting,
+)
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
 from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
@@ -44,6 +51,7 @@ from fedjob_client._federation.screen import Screen, Section, literal, section, 
 from fedjob_client._federation.sent_outputs import outputs_of_job
 from fedjob_client._policy.audit import ROW_COUNT
 from fedjob_client._policy.job_columns import column_filter
+from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
 from fedjob_client._policy.member_wait import read_wait
@@ -136,23 +144,37 @@ class Review:
         return self.screen(job).lines()
 
     def project_screen(self, name: str) -> Screen:
-        """Describe a project, and remember which revision the person has seen."""
+        """Describe a project and the analyses that wait in it; remember what the person has seen."""
         screen = self._projects.screen(name)
+        policy = self._folder.policy()
+        with self._folder.locked("approvals"):
+            waiting = self.waiting(name)
+            for each in waiting:
+                self._store.write(_as_shown(each.record, each.mandate))
         record = ProjectStore(self._folder).read(name)
-        if not (screen.can_approve and record and record.proposed and lists_new_analyses(record)):
+        has_new_analyses = waiting or (screen.can_approve and record and lists_new_analyses(record))
+        if not (has_new_analyses and record and record.proposed):
             return screen
         prepare_environment(os.environ)  # has to come before NumPy is imported
         from fedjob_client._federation.approval import conditions  # noqa: PLC0415 - imports NumPy
 
-        compared = conditions.of_project(self._store, self._folder.policy(), record.proposed, record.approved)
-        return replace(screen, sections=screen.sections + compared)
+        compared = conditions.of_project(self._store, policy, record.proposed, record.approved)
+        if not waiting:
+            return replace(screen, sections=screen.sections + compared)
+        commands = map(self._folder.command, (f"approve project/{name}", "reject ID"))
+        return with_waiting(replace(screen, sections=compared + screen.sections), waiting, policy, *commands)
 
     def unread(self, typed: str) -> Screen | None:
         """Return the screen of what a person means, unless it has been shown in its present state."""
         if name := self.project_named(typed):
-            return self.project_screen(name) if self._projects.is_unread(name) else None
+            has_unread_analyses = not all(each.was_shown for each in self.waiting(name))
+            return self.project_screen(name) if has_unread_analyses or self._projects.is_unread(name) else None
         record = self._store.find(typed.removeprefix("job/"))
         return None if record.shown and record.shown.analysis == record.notice.analysis else self.screen(typed)
+
+    def waiting(self, project: str) -> list[Waiting]:
+        """Return the analyses that a person can approve together. A decision on the project itself comes first."""
+        return [] if self._projects.awaits_person(project) else waiting_in(self._store, project, self._folder.policy())
 
     def screen(self, job: str) -> Screen:
         """Describe a job or a project, and remember which version the person has seen."""
@@ -207,7 +229,7 @@ class Review:
         if researcher is not None:
             return self._projects.readmit(job.removeprefix("project/"), researcher)
         if project := self.project_named(job):
-            return self._projects.approve(project, digest)
+            return self._approve_in_project(project, digest)
         policy = self._folder.policy()
         with self._changing(job) as record:
             notice = record.notice
@@ -218,15 +240,7 @@ class Review:
                 raise SettingsError(f"the job cannot be approved: {prospect.message}")
             self._check_seen(job.removeprefix("job/"), record, prospect.mandate, digest)
             sections = self._description(record, policy, prospect.mandate) + self._differences(record, prospect)
-            columns = prospect.mandate.columns
-            self._audit(record, Verdict.APPROVED, **_approved_fields(prospect.mandate))
-            confinement = confinement_of(prospect.mandate)
-            approval = Approval(
-                analysis=notice.analysis, columns=columns, confinement=confinement, at=utc_now(), by_person=True
-            )
-            self._store.write(_as_shown(record.with_approval(approval), prospect.mandate))
-            with reporting_write_errors(prospect.mandate.folder):
-                remove_refusal(prospect.mandate.folder)  # so that a job that was refused for its rows is tried again
+            self._store_approval(record, prospect.mandate)
         outlook = "The agent runs it once enough sites have approved."
         if prospect.message:
             outlook = f"It waits: {prospect.message}"
@@ -293,6 +307,41 @@ class Review:
         if has_started:
             lines.append("Its work here stops. What it has sent cannot be taken back.")
         return lines + revoked
+
+    def _approve_in_project(self, name: str, digest: str | None) -> list[str]:
+        """Approve the waiting analyses that the person has read, or else the project itself."""
+        with self._folder.locked("approvals"):
+            waiting = self.waiting(name)
+            is_named = digest is not None and whole_digest(digest) == digest_of_all(waiting)
+            # If the last screen had an amendment that the hub has taken back, the person means that.
+            means_shown = digest is None and not self._projects.is_unread(name)
+            read = [each for each in waiting if is_named or (means_shown and each.was_shown)]
+            for each in read:
+                self._store_approval(each.record, each.mandate)
+        remedy = f"read them with `{self._folder.command(f'show project/{name}')}`"
+        if not read:
+            if waiting and digest is None:
+                raise SettingsError(f"{name} is approved, but nobody has read the analyses that wait in it; {remedy}")
+            return self._projects.approve(name, digest)
+        lines = [f"Project {name}", *(f"  {line}" for line in waiting_lines(read)), ""]
+        lines += ["You have approved these analyses.", "The agent runs each once all sites have approved it."]
+        if len(read) < len(waiting):
+            lines.append(f"Others have arrived since, and still wait; {remedy}.")
+        return lines
+
+    def _store_approval(self, record: JobRecord, mandate: Mandate) -> None:
+        """Log and store a person's approval, under the lock."""
+        self._audit(record, Verdict.APPROVED, **_approved_fields(mandate))
+        approval = Approval(
+            analysis=record.notice.analysis,
+            columns=mandate.columns,
+            confinement=confinement_of(mandate),
+            at=utc_now(),
+            by_person=True,
+        )
+        self._store.write(_as_shown(record.with_approval(approval), mandate))
+        with reporting_write_errors(mandate.folder):
+            remove_refusal(mandate.folder)  # so that a job that was refused for its rows is tried again
 
     @contextmanager
     def _changing(self, job: str) -> Iterator[JobRecord]:
@@ -429,6 +478,11 @@ class Review:
             yield f"Project: {literal(record.project)}; researcher: {record.researcher or 'none'}"
         if entry["message"]:
             yield f"Note: {entry['message']}"
+        if policy.trust_researchers and record.is_open:
+            yield f"Warning: {TRUST_WARNING}"
+        if record.project and not record.asks_exception and entry["message"] == UNLISTED:
+            yield "Once you approve it, the project's researchers can repeat it without asking you."
+            yield "On the project's screen, you can approve all its waiting analyses together."
         if approval:
             rule = "the project" if record.project else "the policy"
             if approval.standing:

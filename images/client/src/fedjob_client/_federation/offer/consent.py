@@ -19,6 +19,7 @@ from fedjob_client._federation.offer.row_counts import published_rows
 from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
 from fedjob_client._federation.offer.withholding import without_personal_values
 from fedjob_client._policy.columns import column_terms
+from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.offers import EXAMPLES
 from fedjob_client._policy.placement import pod_warnings
 from fedjob_client._policy.pod_settings import read_pod_settings
@@ -75,7 +76,11 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     if offer.approval is ApprovalMode.ASK:
         yield "approval: a person approves each job"
     else:
-        yield "approval: all jobs that the policy allows run at once"
+        yield "approval: all trainings that the policy allows run at once"
+    if offer.trusts_researchers:
+        yield f"analyses: {TRUST_WARNING}"
+    else:
+        yield "analyses: studies, trees and Newton wait for a person, unless a project or the policy lists them"
     code = "runs after a person has approved it" if offer.accepts_code else "never runs"
     yield f"code from the coordinator: {code}"
     demand = "required" if offer.requires_secure_aggregation else "not required"

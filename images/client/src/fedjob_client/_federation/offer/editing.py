@@ -23,6 +23,7 @@ from fedjob_client._federation.offer.profiles import FileProfile, read_profiles
 from fedjob_client._federation.offer.warnings import DataWarnings, in_policy_terms
 from fedjob_client._federation.offer.yaml_text import comments, is_offer, rewritten
 from fedjob_client._policy.column_offer import ColumnOffer
+from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.policy_file import read_document
 from fedjob_client.errors import ClientError, DataError, SettingsError
@@ -73,6 +74,8 @@ class PolicyEditor:
             lines = DataWarnings(policy, name, self._set_command).of(profiles.get(name))
             warnings += [printable(f"{name}: {line}") for line in lines]
         warnings += _kept_units(policy, changes)
+        if policy.trust_researchers and any(change.path == ("trustResearchers",) for change in changes):
+            warnings.append(TRUST_WARNING)
         as_typed = [*(f"--unset {key}" for key in unset), *settings]
         return [*self.store(text, as_typed), *warnings]
 

@@ -34,7 +34,7 @@ def job_screen(folder: AgentFolder, record: JobRecord) -> Screen:
 def project_screen(folder: AgentFolder, name: str) -> Screen:
     """Describe a project, and remember that it was shown; raise `ClientError`."""
     record = ProjectStore(folder).read(name)
-    if record and lists_new_analyses(record):
+    if record and (lists_new_analyses(record) or Review(folder).waiting(name)):
         return _in_process(folder, f"project/{name}")
     return Review(folder).project_screen(name)
 

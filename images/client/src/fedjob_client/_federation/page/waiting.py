@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from fedjob_client._federation.folder import AgentFolder
-from fedjob_client._federation.projects.cohorts import has_used_refusals
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_protocol._federation.jobs import JobState, Verdict
 
@@ -48,9 +47,6 @@ def _of_project(folder: AgentFolder, entry: Mapping[str, Any]) -> Pending | None
     if entry["state"] == "Paused":
         headline = f"The project {name} is paused"
         return Pending(view="project", id=name, version="paused", headline=headline, detail=entry["message"])
-    if entry["state"] == "Active" and entry["verdict"] == Verdict.APPROVED and has_used_refusals(folder, name):
-        headline = f"The project {name} has reached its limit on refused analyses"
-        return Pending(view="project", id=name, version="limit", headline=headline)
     if entry["state"] != "Active" or entry["verdict"] != Verdict.AWAITING_APPROVAL:
         return None
     record = ProjectStore(folder).read(name)
@@ -70,5 +66,7 @@ def _of_job(entry: Mapping[str, Any]) -> Pending | None:
     headline = f"The job {entry['uid'][:8]} needs your approval"
     if entry.get("exception"):
         headline = f"{entry['researcher']} asks for an exception in the project {entry['project']}"
-    detail = entry.get("exception") or entry["name"]
+    elif entry.get("researcher"):
+        headline = f"{entry['researcher']} asks for a further analysis in the project {entry['project']}"
+    detail = entry.get("exception") or entry.get("summary") or entry["name"]
     return Pending(view="job", id=entry["uid"], version=entry["analysis"], headline=headline, detail=detail)

@@ -33,7 +33,7 @@ def pause_of(folder: AgentFolder, name: str) -> str | None:
     """Return why a project waits until a person accepts a risk, if it does."""
     path = folder.project_folder(name)
     state = read_state(path)
-    causes = [state.paused if state else None, ProjectHistory(path).standing().paused]
+    causes = [state.paused if state else None, ProjectHistory(path).read().paused]
     return "; ".join(filter(None, causes)) or None
 
 
@@ -45,21 +45,13 @@ def has_to_wait(project_folder: Path) -> bool:
         return False
 
 
-def has_used_refusals(folder: AgentFolder, name: str) -> bool:
-    """Return whether a project has reached its limit on refused analyses."""
-    standing = ProjectHistory(folder.project_folder(name)).standing()
-    return standing.refusals >= standing.limit
-
-
 def facts(folder: AgentFolder, name: str) -> Iterator[str]:
-    """Describe a project's cohort and history for the site's own people."""
+    """Describe a project's cohort for the site's own people."""
     path = folder.project_folder(name)
     if state := read_state(path):
-        standing = ProjectHistory(path).standing()
         yield f"Rows of this site in the project: {state.rows} of {state.flow.offered}"
         if has_to_wait(path):
             yield "Removal of a patient: in progress; new analyses wait for it"
-        yield f"Analyses refused in whole or in part: {standing.refusals} of at most {standing.limit}"
 
 
 def audit_removals(folder: AgentFolder) -> None:

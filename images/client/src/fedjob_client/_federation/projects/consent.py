@@ -7,6 +7,7 @@ that they cannot pass for ours. No file is read.
 from collections.abc import Iterable, Iterator, Sequence
 
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._federation.projects.analysis_lines import entry_lines, list_changes
 from fedjob_client._federation.screen import Section, literal, section
 from fedjob_client._policy.mandate import differences
 from fedjob_client._policy.policy import SitePolicy
@@ -25,6 +26,7 @@ def described(project: Project, policy: SitePolicy, federation: Iterable[str]) -
     return [
         *section("Who asks, and why", _askers(project)),
         *section("Which data, and for how long", _data(project)),
+        *section("Which analyses", _analyses(project, policy)),
         *section("What leaves this site", _sent(project)),
         *section("Where the rules differ from your policy", _rules(project, limits, left_out)),
         *section("What risk remains", _risks(project, limits)),
@@ -50,8 +52,9 @@ def changes(approved: Project, amended: Project) -> Iterator[str]:
             yield f"derived: drops {literal(name)}"
         elif approved.derived.get(name) != amended.derived[name]:
             yield f"derived: defines {literal(name)} as {literal(amended.derived[name])}"
+    yield from list_changes(approved, amended)
     for path, (old, new) in differences(approved, amended).items():
-        if path.partition(".")[0] not in (*lists, "keys", "declared", "derived"):
+        if path.partition(".")[0] not in (*lists, "keys", "declared", "derived", "analyses"):
             yield f"{path}: {literal(old)} -> {literal(new)}"
     if amended.refresh != approved.refresh:
         yield from _refresh(amended)
@@ -106,6 +109,20 @@ def _data(project: Project) -> Iterator[str]:
     yield f"The last day is {project.until} (UTC). Your site then deletes the copy."
 
 
+def _analyses(project: Project, policy: SitePolicy) -> Iterator[str]:
+    if project.analyses:
+        yield "The researchers can run these as often as they like, without asking you:"
+    else:
+        yield "The project lists none."
+    for entry in project.analyses:
+        yield from entry_lines(entry, project)
+    if policy.trust_researchers:
+        yield "Any other runs without asking you too, since your policy has trustResearchers: true."
+    else:
+        yield "Any other waits for your approval, and then counts as listed. No sum leaves your site before that."
+    yield "One that brings code, or asks for an exception to the rules, waits for you each time."
+
+
 def _column(name: str, column: OfferedColumn | None) -> str:
     parts = [literal(name)]
     if column and column.kind:
@@ -131,14 +148,6 @@ def _explained(workload: str) -> str:
 
 
 def _rules(project: Project, limits: Disclosure, left_out: Sequence[str]) -> Iterator[str]:
-    yield (
-        "You approve once. These researchers then run any number of analyses without asking you. "
-        "One that brings code, or asks for an exception to the rules, still waits for a person."
-    )
-    yield (
-        "They can use the columns with thresholds, intervals, splines, logarithms, squares and everyday combinations "
-        "such as BMI. Any other arithmetic needs an amendment or an exception, and so your approval."
-    )
     if len(project.sites) >= MIN_PARTIES:
         yield (
             f"In this project, the limit of {limits.min_cell} patients applies to all sites together. Your site may "
@@ -163,8 +172,8 @@ def _rules(project: Project, limits: Disclosure, left_out: Sequence[str]) -> Ite
 
 def _risks(project: Project, limits: Disclosure) -> Iterator[str]:
     yield (
-        "This is no guarantee of anonymity. The checks stop accidents and simple attempts. A determined researcher may "
-        "still learn about a single patient, so approve only researchers whom you trust."
+        "This is no guarantee of anonymity. The checks stop accidents, but exact results can be combined to show a "
+        "single patient. So ask why each analysis is needed, above all if two differ only slightly."
     )
     if len(project.sites) >= MIN_PARTIES:
         yield (

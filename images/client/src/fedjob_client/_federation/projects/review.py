@@ -60,6 +60,11 @@ class ProjectReview:
         with self._changing(name) as record:
             return record.shown != self._reading(record)
 
+    def awaits_person(self, name: str) -> bool:
+        """Return whether a project itself needs a decision: it is new, amended or paused."""
+        with self._changing(name) as record:
+            return _awaits_person(record, self._reading(record))
+
     def screen(self, name: str) -> Screen:
         """Describe a project, and remember what the person has seen."""
         policy = self._folder.policy()
@@ -69,19 +74,20 @@ class ProjectReview:
                 self._store.write(record, shown=reading)
         obstacle = obstacle_to_approval(self._folder, record, policy, utc_now())
         is_open = record.end_at(utc_now()) is None
+        can_approve = obstacle is None and _awaits_person(record, reading)
         return Screen(
             title=f"Project {name}",
             facts=list(self._facts(record, policy)),
             sections=self._sections(record, policy, reading),
             digest=reading.digest,
-            can_approve=obstacle is None,
+            can_approve=can_approve,
             can_reject=is_open,
             obstacle=obstacle if is_open else None,
-            next_steps=list(self._next_steps(record, reading, can_approve=obstacle is None)) if is_open else [],
+            next_steps=list(self._next_steps(record, can_approve=can_approve)) if is_open else [],
         )
 
     def approve(self, name: str, digest: str | None = None) -> list[str]:
-        """Approve a project or its amendment, and freeze its cohort. A repeat renews the limit on refusals."""
+        """Approve a project or its amendment, and freeze its cohort; or let a paused one go on."""
         policy = self._folder.policy()
         with self._approving(name):
             with self._changing(name) as before:
@@ -96,7 +102,7 @@ class ProjectReview:
                 self._freeze(before, policy, reading)
             else:
                 self._audit_approval(name, reading)
-            self._renew(name, reading, keeps_refusals=needs_freezing)
+            self._resume(name, reading)
 
         unread = [] if before.shown == reading else self._sections(before, policy, reading)
         outcome = cohorts.facts(self._folder, name)
@@ -194,13 +200,12 @@ class ProjectReview:
             removed = () if before.is_amendment else record.removed
             self._store.write(record, approval=approval, is_freezing=False, rejection=None, removed=removed)
 
-    def _renew(self, name: str, reading: ProjectReading, *, keeps_refusals: bool) -> None:
-        """Forget the refusals, and end a pause, unless the person has not read its cause."""
-        if cohorts.pause_of(self._folder, name) in (None, reading.pause):
+    def _resume(self, name: str, reading: ProjectReading) -> None:
+        """End a pause, unless the person has not read its cause."""
+        if reading.pause and cohorts.pause_of(self._folder, name) == reading.pause:
             path = self._folder.project_folder(name)
-            ProjectHistory(path).renew(keeps_refusals=keeps_refusals)
-            if reading.pause:
-                resume(path)
+            ProjectHistory(path).renew()
+            resume(path)
 
     def _reading(self, record: ProjectRecord) -> ProjectReading:
         is_running = record.approval is not None and record.end_at(utc_now()) is None
@@ -250,7 +255,7 @@ class ProjectReview:
             return (
                 f"Masked analyses wait until you confirm the keys of the sites; run `{self._folder.command('keys')}`."
             )
-        return "Its researchers can run analyses once all its sites have approved."
+        return "Its researchers can run the listed analyses once all its sites have approved."
 
     def _entry(self, record: ProjectRecord, policy: SitePolicy) -> dict[str, Any]:
         decision = decision_on(self._folder, record, policy, utc_now())
@@ -266,8 +271,6 @@ class ProjectReview:
         elif pause := self._reading(record).pause:
             state = "Paused"
             message = pause
-        elif verdict is Verdict.APPROVED and cohorts.has_used_refusals(self._folder, record.name):
-            message = "it has reached its limit on refused analyses; approve it again to allow more"
         return {
             "name": record.name,
             "state": state,
@@ -320,12 +323,11 @@ class ProjectReview:
             sections += described(project, policy, keys.parties if keys else ())
         return sections
 
-    def _next_steps(self, record: ProjectRecord, reading: ProjectReading, *, can_approve: bool) -> Iterator[str]:
+    def _next_steps(self, record: ProjectRecord, *, can_approve: bool) -> Iterator[str]:
         approve = self._folder.command(f"approve project/{record.name}")
         reject = self._folder.command(f"reject project/{record.name}")
         if can_approve:
-            is_renewal = record.approval and not record.is_amendment and not reading.pause
-            yield f"To renew the limit on refusals: {approve}" if is_renewal else f"To approve it: {approve}"
+            yield f"To approve it: {approve}"
         if record.approval is None:
             yield f"To reject it:  {reject}"
             return
@@ -338,6 +340,10 @@ def lists_new_analyses(record: ProjectRecord) -> bool:
     """Return whether a project's screen compares analyses, for which it reads the site's rows."""
     approved = record.approved.analyses if record.approved else ()
     return record.proposed is not None and any(entry not in approved for entry in record.proposed.analyses)
+
+
+def _awaits_person(record: ProjectRecord, reading: ProjectReading) -> bool:
+    return record.approval is None or record.is_amendment or record.is_freezing or reading.pause is not None
 
 
 def _returning(record: ProjectRecord) -> list[str]:

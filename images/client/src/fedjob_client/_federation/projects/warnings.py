@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_client._federation.projects.records import ProjectRecord
+from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.projects import Project
 
@@ -33,6 +34,8 @@ def other_sites_with_overlap(record: ProjectRecord, site: str) -> list[str]:
 
 def project_warnings(record: ProjectRecord, policy: SitePolicy, site: str) -> Iterator[str]:
     """Yield whole sentences."""
+    if policy.trust_researchers and not record.ending:
+        yield TRUST_WARNING
     if allows_overlap(policy, record.name):
         yield (
             "Your policy names this project in statistics.allowOverlapWith, so other jobs may use its patients and "

@@ -26,7 +26,6 @@ from fedjob_client._tables.pooled.refresh import EarlierAnalysis, epoch_to_fall_
 from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Terms
 from fedjob_client._tables.workload import cohort_rows
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.requests import request_subject
 from fedjob_protocol._messages.screening_api import AskedCounts, ScreeningStep, ScreeningTerms, Transcript
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._storage.durable import write_durably
@@ -51,8 +50,6 @@ class _JobRecord(Answer):
     acceptance: ScreeningStep | None = None
     gives_cover: bool = False
     """True if this site's patients may hide those of others in the accepted analysis."""
-    is_refunded: bool = False
-    """True if the analysis does not count towards the limit on refusals, once it is committed."""
     is_committed: bool = False
 
 
@@ -64,7 +61,6 @@ class SiteScreening:
         self._project = mandate.project
         # The hub chooses a job's id, so that alone must not lead to the record or the turn of another analysis.
         self._job = digest_of("screened", mandate.analysis.digest, mandate.project.cohort)
-        self._charge = digest_of("charge", request_subject(mandate.analysis), mandate.project.cohort)
         self._analysis_digest = mandate.analysis.digest
         self._file = mandate.folder / f"screening-{self._job[-32:]}.json"
         self._history = ProjectHistory(mandate.project.folder)
@@ -106,7 +102,7 @@ class SiteScreening:
         if record.acceptance is None:
             raise RefusedError(_NOT_ACCEPTED)
         if not record.is_committed:
-            self._history.commit(self._job, refund=self._charge if record.is_refunded else None)
+            self._history.commit(self._job)
             self._change(is_committed=True)
 
     def open_committed(self) -> None:
@@ -125,9 +121,9 @@ class SiteScreening:
         self._rows  # noqa: B018 - a fault of the cohort is this site's own, and not one of the analysis
         try:
             self._analysis  # noqa: B018
-        except RefusedError as error:  # it follows from the request alone, so it is not counted
+        except RefusedError as error:  # it follows from the request alone, so all sites agree
             return self._refusal(str(error))
-        history = self._history.take_turn(self._job, charge=None if self._project.is_exception else self._charge)
+        history = self._history.take_turn(self._job)
         entries = tuple(filter(None, (history.committed, history.pending)))
         own_terms = ScreeningTerms(
             project=self._project.document.digest,
@@ -161,8 +157,6 @@ class SiteScreening:
             ledger = Ledger.model_validate_json(base.ledger) if base.ledger else Ledger()
         epoch = None if terms.is_exception else epoch_to_fall_back_on(ledger, self._analysis, self._rows.epoch)
         if self._begun.terms is None:
-            if not self._project.is_exception:  # all sites have begun by now, and no count has left yet
-                self._history.charge(self._job, self._charge)
             without_refresh = OtherJobs() if epoch is None else self._compared(terms, epoch)
             self._change(terms=terms, other_jobs=self._compared(terms, None), without_refresh=without_refresh)
 
@@ -239,7 +233,7 @@ class SiteScreening:
             needs_cover = verdict.is_pooled or bool(verdict.ledger.pooled)
             gives_cover = needs_cover and not entry.is_exposed
             self._own_rules.open(clearance, gives_cover=gives_cover)
-            self._change(acceptance=acceptance, gives_cover=gives_cover, is_refunded=not verdict.withholds_new)
+            self._change(acceptance=acceptance, gives_cover=gives_cover)
         elif record.acceptance != acceptance:
             raise RefusedError("project: the hub has sent other totals before; run the analysis again")
         return acceptance

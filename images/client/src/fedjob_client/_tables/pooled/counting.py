@@ -249,5 +249,4 @@ class PooledCount:
             ledger=ledger.with_settled(settled),
             is_pooled=submission.is_pooled,
             withheld=(*submission.withheld, *(figure.name for figure in withheld)),
-            withholds_new=bool(submission.withheld) or not set(failures) <= set(self._ledger.settled),
         )

@@ -28,8 +28,6 @@ class Verdict:
     """False if each site has judged the analysis on its own patients."""
     withheld: tuple[str, ...] = ()
     """The names of the optional figures that no site may send."""
-    withholds_new: bool = False
-    """True if a figure is withheld for the first time, which tells the researcher as much as a refusal."""
     is_paused: bool = False
     """True if the cause of the refusal is a change of the cohort, and not this analysis."""
     last_epoch: int | None = None

@@ -41,11 +41,9 @@ def judge_without_refresh(
     if verdict.refusal:
         is_about_counts = verdict.refusal.startswith("statistics.")
         return replace(verdict, ledger=ledger, refusal=verdict.refusal + refusals.WITH_REFRESH * is_about_counts)
-    has_new_columns = len(verdict.ledger.columns) > len(current.columns)  # then it tells as much as a refusal
     return replace(
         verdict,
         ledger=verdict.ledger.with_fields(is_two_valued=current.is_two_valued),
-        withholds_new=verdict.withholds_new or has_new_columns,
         last_epoch=analysis.epoch,
     )
 
