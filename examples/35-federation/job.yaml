@@ -7,7 +7,7 @@ spec:
   model: {name: none}
   strategy:
     name: Study
-    parameters: {formula: ill ~ age + sex + .site}
+    parameters: {formula: ill ~ age + sex + strata(.site)}
   data: {name: patients}
   privacy:
     secureAggregation: {}

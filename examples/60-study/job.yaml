@@ -12,7 +12,7 @@ spec:
   strategy:
     name: Study
     parameters:
-      formula: Readmitted ~ Diabetes + Age + Sex + BMI + Smoking + log(Creatinine) + .site
+      formula: Readmitted ~ Diabetes + Age + Sex + BMI + Smoking + log(Creatinine) + strata(.site)
       by: Diabetes              # the groups of Table 1
       siteEstimates: true       # its effect at each site
   data: {name: table}

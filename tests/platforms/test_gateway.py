@@ -126,7 +126,7 @@ def test_a_federation_runs_a_secure_study_through_the_gateway(cluster, home, por
             agents[name] = stack.enter_context(agent)
         heart.until(holds=lambda status: status["summary"]["sites"] == "3/3")
         confirm(agents)
-        study = "--federation", "heart", "--data", "patients", "--formula", "ill ~ age + sex + .site"
+        study = "--federation", "heart", "--data", "patients", "--formula", "ill ~ age + sex + strata(.site)"
         for arguments in ("init", *study, "-n", home), ("submit", "job.yaml", "--set", "metadata.name=risk"):
             assert (done := call(*arguments)).returncode == 0, done.stderr
         assert "secureAggregation" in cluster.job(home, "risk")["spec"]["privacy"]

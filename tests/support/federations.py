@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 
 CLIENT = str(PROGRAMS / "fedjob-client")
 SITES = ("north", "south", "east", "west")
-FORMULA = "ill ~ age + sex + .site"
+FORMULA = "ill ~ age + sex + strata(.site)"
 MARKER = "zebrafinch"
 """In the made-up files, only in columns that a drafted policy withholds."""
 DIRECT = {"no_proxy": "*"}

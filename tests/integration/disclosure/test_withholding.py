@@ -78,6 +78,7 @@ def test_the_search_finds_the_only_patient_of_a_group_unless_it_is_withheld(
     if not is_withheld:
         monkeypatch.setattr(withholding, "_seeks_small_groups", lambda _: False)
         monkeypatch.setattr(StrictRules, "check", lambda *_: None)
+        monkeypatch.setattr("fedjob_workloads._studies.site.guard.judge_study", lambda *_: None)
         monkeypatch.setattr(Samples, "withholds", lambda *_: (False, False))
     sites = StrictSites(tmp_path, table, is_masked=is_masked, statistics={"allowQuantiles": False})
     sites.fit("marker ~ 1", by="old", derived={"old": "age > 90"})

@@ -125,7 +125,7 @@ class Federation:
 
         Args:
             data: Name of the dataset. Default: the dataset that the sites offer, if there is only one.
-            formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
+            formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`.
             name: Name of the job, which the sites see.
             model: A built-in model. Default: chosen by the outcome.
             base: For images or texts: the pretrained model to [fine-tune](../training/fine-tuning.md). The sites'

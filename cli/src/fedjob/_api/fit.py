@@ -32,7 +32,8 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
     further calls start sooner.
 
     Args:
-        formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`. To predict a `label`, pass `None`.
+        formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`. To predict a
+            `label`, pass `None`.
         tables: A file for each site, or a mapping from the sites' names to files or data frames of pandas or Polars.
         dir: Folder in which to keep the run, without the data. By default, no files are left.
         name: Name of the job.

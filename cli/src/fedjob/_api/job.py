@@ -231,7 +231,7 @@ class Job:
 
         Args:
             tables: Files, Parquet folders or URLs in an object store. Each site is named after its file.
-            formula: The model to estimate, as in R: `"outcome ~ arm + age + .site"`.
+            formula: The model to estimate, as in R: `"outcome ~ arm + age + strata(.site)"`.
             name: Name of the job.
             model: A built-in model. Default: chosen by the outcome.
             clients: Divide one table among this many clients.

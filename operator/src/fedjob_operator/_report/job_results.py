@@ -22,6 +22,7 @@ from fedjob_protocol._numerics.tensors import Block, decode
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation, preparation_of
@@ -107,8 +108,15 @@ class JobResults:
 
     @property
     def clearance(self) -> Clearance | None:
-        """The verdict of a project's sites. With one, the records give each site 1 in place of its number of rows."""
+        """The verdict of a project's sites."""
         return self.preparation.design.clearance if self.preparation else None
+
+    @property
+    def hides_rows(self) -> bool:
+        """True if the records give each site 1 in place of its number of rows. Studies up to 0.5.0 have the numbers."""
+        spec = self.job.spec
+        has_flags = all(update.examples <= 1 for update in self.final.contributors)
+        return self.clearance is not None or (has_flags and hides_rows(None, spec.strategy.name, spec.privacy))
 
     @property
     def has_examples(self) -> bool:

@@ -20,7 +20,7 @@ from fedjob_protocol._records.local_baseline import CONFUSION, ROC
 from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import is_script
-from fedjob_protocol._statistics.screening import is_screened
+from fedjob_protocol._statistics.screening import hides_rows, is_screened
 from fedjob_protocol.config import ClientConfig
 
 _NEWTON: Final = "Newton"
@@ -54,8 +54,13 @@ class JobAtSite:
 
     @property
     def is_screened(self) -> bool:
-        """True in a project whose sites judge an analysis together. The number of rows then leaves only masked."""
+        """True in a project whose sites judge an analysis together."""
         return is_screened(self.job.project, self.job.privacy)
+
+    @property
+    def hides_rows(self) -> bool:
+        """True if the number of rows leaves only masked."""
+        return hides_rows(self.job.project, self.job.site_algorithm.name, self.job.privacy)
 
     @property
     def surveys_columns(self) -> bool:
@@ -116,7 +121,7 @@ def _membership(_: JobAtSite) -> Iterator[str]:
 
 
 def _registration(facts: JobAtSite) -> Iterator[str]:
-    rows = "" if facts.is_screened else "the number of rows, "
+    rows = "" if facts.hides_rows else "the number of rows, "
     yield f"{rows}the time of the work, the type of the processor and the software's version"
 
 
@@ -538,7 +543,7 @@ _OTHER_ALGORITHMS: Final = OutputGroup[JobAtSite](
 
 def _progress(facts: JobAtSite) -> Iterator[str]:
     withheld = "; no training metrics" if facts.privacy.hides_clients else ""
-    examples = "" if facts.is_screened else "the number of examples, and "
+    examples = "" if facts.hides_rows else "the number of examples, and "
     yield f"in each round: {examples}the progress and time of the work{withheld}"
 
 
@@ -556,7 +561,9 @@ def _mask_seed(facts: JobAtSite) -> Iterator[str]:
     if secure is None:
         return
     yield f"updates, counts and sums only masked: the server reads the sum over at least {secure.min_parties} parties"
-    rows = "" if facts.is_screened else "the number of rows in use, "
+    rows = "the number of rows in use, "
+    if facts.hides_rows:
+        rows = "" if facts.is_screened else "whether the study has any row here, "
     yield f"for each such sum, unmasked: {rows}public keys, a signature, and the seed of one mask"
     yield "if the policy lists the sites of a sum: their public keys, and how many of them it needs"
 

@@ -54,8 +54,8 @@ class StudySettings(Message):
 
     derived: Derived = ()  # first, since the expressions below are validated with it
     """Computed columns, each with a `name` and an `expression` that may use the others (Study)."""
-    formula: Annotated[Expression, AfterValidator(checked_formula)] = Field(examples=["ill ~ age + .site"])
-    """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + .site` (Study)."""
+    formula: Annotated[Expression, AfterValidator(checked_formula)] = Field(examples=["ill ~ age + strata(.site)"])
+    """The model in R's notation, such as `outcome ~ arm * sex + log(crp) + strata(.site)` (Study)."""
     model: Identifier | None = None
     """linear, logistic, poisson, negbin, ordinal, cox or finegray; by default the one that fits the outcome (Study)."""
     subset: Annotated[Expression, AfterValidator(checked_subset)] | None = None

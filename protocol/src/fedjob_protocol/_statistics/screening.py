@@ -20,6 +20,7 @@ from typing_extensions import override
 from fedjob_protocol._messages.screening_api import COUNTINGS, AskedCounts, ScreeningStep, ScreeningTerms, Transcript
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
+from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol._statistics.interface import EXAMPLES, Inquiry, Statistic, StatisticSite
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 
@@ -32,6 +33,11 @@ CountingState: TypeAlias = Inquiry[AskedCounts, Transcript]
 def is_screened(project: str | None, privacy: Privacy | None) -> bool:
     """Return whether a job needs a screening: it is in a project, whose sites are enough to mask their sums."""
     return project is not None and secure_aggregation(privacy) is not None
+
+
+def hides_rows(project: str | None, algorithm: str, privacy: Privacy | None) -> bool:
+    """Return whether masks also hide each site's number of rows. Its answers have the weight 1, or 0 without a row."""
+    return (project is not None or algorithm == STUDY) and secure_aggregation(privacy) is not None
 
 
 class Screening(Statistic[Transcript, ScreeningStep]):

@@ -29,12 +29,12 @@ def member(tmp_path_factory):
         ("ill ~ crp + I(crp^2) + I(crp^3) + I((age - 50)^2)", {"subset": "ward == 'east' | ward == 'west'"}),
         ("ill ~ cut(age, c(0, 18, 45, 60, Inf)) + ns(crp, knots = c(2, 6), Boundary.knots = c(0.5, 20))", {}),
         ("I(100 * (weight - age)/age) ~ pmin(age, 50) + pmax(age, 50) + I(1/crp)", {}),
-        ("ill ~ arm + smokes + frail + cluster(chart)", {"by": "arm"}),
+        ("ill ~ arm + frail + cluster(chart)", {"by": "arm"}),
         ("ill ~ relevel(ward, 'west') + offset(log(as.numeric(discharged - admitted)))", {"model": "poisson"}),
         ("Surv(pmin(discharged, '2030-11-01') - admitted, ill) ~ arm + strata(.site)", {}),
         ("ward ~ age + (1 | .site)", {"positive": ["east"], "subset": "admitted >= '2030-02-01'"}),
         ("ordered(ward, levels = c('east', 'west', 'roof', 'cellar')) ~ age", {"model": "ordinal"}),
-        ("ill ~ . - treated - reweighed - chart", {}),
+        ("ill ~ . - treated - reweighed - smokes - chart", {}),
     ],
 )
 def test_an_ordinary_study_is_accepted(member, formula, settings):
@@ -106,7 +106,7 @@ def test_an_expression_that_sets_one_patient_apart_is_refused(member, term, subs
     ("formula", "subset"),
     [
         ("ill ~ age", "weight != 999"),
-        ("ill ~ log(abs(weight - 60) + 10) + exp(age / 20)", None),
+        ("ill ~ log(abs(weight - 75) + 10) + exp(age / 20)", None),
         ("ill ~ age + offset(0.5 * (weight - 78))", None),
         ("I((weight - 78)^2 - 100) ~ age", None),
     ],

@@ -208,11 +208,18 @@ def test_the_policy_that_the_coordinator_is_shown_accepts_the_study(tmp_path):
 
 
 @pytest.mark.parametrize("term", [".site", "(1 | .site)"])
-def test_only_a_stated_refusal_of_site_estimates_covers_the_baseline(tmp_path, term):
+def test_a_baseline_by_site_needs_the_consent_of_a_site_that_requires_masks(tmp_path, term):
     refusing = Member(tmp_path, statistics={"allowSiteEstimates": False})
     assert refusing.answer(f"ill ~ age + {term}").startswith(f"statistics.allowSiteEstimates: {term} ")
     assert refusing.answer("Surv(age, ill) ~ arm + strata(.site)") == ACCEPTED
-    assert Member(tmp_path, require=demand()).answer(masked(f"ill ~ age + {term}")) == ACCEPTED
+    assert Member(tmp_path).answer(f"ill ~ age + {term}") == ACCEPTED
+    job = masked(f"ill ~ age + {term}")
+    requiring = Member(tmp_path, require=demand())
+    assert requiring.answer(job).startswith(
+        f"statistics.allowSiteEstimates: {term} gives this site's own estimate; write"
+    )
+    assert requiring.answer(masked("ill ~ age + strata(.site)")) == ACCEPTED
+    assert Member(tmp_path, require=demand(), statistics={"allowSiteEstimates": True}).answer(job) == ACCEPTED
 
 
 @pytest.mark.costly

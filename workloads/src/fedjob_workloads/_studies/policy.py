@@ -108,7 +108,7 @@ class StudyPolicy(WorkloadPolicy):
         if study := _valid_study(job):
             is_masked = secure_aggregation(job.privacy) is not None
             yield from dict.fromkeys(line for _, fit in _fits(study) for line in _risks(fit, is_masked=is_masked))
-            if not is_screened(job.project, job.privacy):
+            if not is_masked:
                 yield from _revealed_counts(study)
 
     @override
@@ -178,15 +178,19 @@ def _lacking_consents(fit: Selection, consents: Consents) -> Iterator[str]:
     if fit.formula.time:
         yield from rules.event_time_refusals(fit.parameters, consents)
     if not consents.site_estimates:
-        # An offer does not tell whether the site also refuses its own intercept, as in "+ .site". So only terms
-        # with its own effects are foreseen.
-        yield from rules.site_estimate_refusals(fit, with_baseline=False)
+        yield from rules.site_estimate_refusals(fit)
 
 
 def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
     study = fit.parameters
-    if is_masked and any(node.is_constant(SITE) for node in study.formula.walk()):
+    formula = fit.formula
+    if is_masked and (formula.has_site_term or formula.has_random_intercept):
         yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
+    elif is_masked and any(node.is_constant(SITE) for node in study.formula.walk()):
+        yield (
+            f"Adjusting for {SITE} shows how widely the sites' means are spread. Of only three sites, one may work "
+            "out the others' means of outcome and columns, unless a project pools a logistic model."
+        )
     if is_masked and (setting := rules.omitting_sites(study)):
         yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
     if is_masked and study.site_estimates:
@@ -196,7 +200,7 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
 
 
 def _revealed_counts(study: StudyParameters) -> Iterator[str]:
-    """Name the counts that masks do not hide: the weight of the site's sums, and the census's ``by_client``."""
+    """Name the counts that leave without masks: the weight of the site's sums, and the census's ``by_client``."""
     lead = "The coordinator learns this site's exact number of complete rows"
     if study.models:
         yield f"{lead} for each model, and how many rows any of them uses. That can show how the models overlap."

@@ -37,7 +37,7 @@ from fedjob_workloads._studies.plan.warnings import all_warnings
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description, side_by_side
 from fedjob_workloads._studies.site.guard import StudyGuard
-from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
+from fedjob_workloads._studies.site.project.analysis import in_project
 from fedjob_workloads._studies.site.project.cohort import FormulaCohort
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
@@ -52,7 +52,7 @@ class StudyTrainerPart(WorkloadTrainer):
 
     @override
     def project_analysis(self, config: ClientConfig, project: Project, rows: CohortRows) -> Analysis:
-        return StudyAnalysis(config, project, rows)
+        return in_project(config, project, rows)
 
     @override
     def cohort_rows(self, project: Project, table: Table, since: Array | None, epoch: int) -> CohortRows:

@@ -192,7 +192,7 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
         "only one]"
     ),
 )
-@click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + .site'.")
+@click.option("--formula", metavar="FORMULA", help="Model to estimate, as in R: 'outcome ~ arm + age + strata(.site)'.")
 @click.option(
     "--by", metavar="COLUMN", help="Column that defines the groups to compare in Table 1 and in the survival curves."
 )

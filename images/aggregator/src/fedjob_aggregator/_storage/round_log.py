@@ -12,6 +12,7 @@ from fedjob_aggregator._storage.disk import Disk, write_all
 from fedjob_protocol._storage.job_folder import (
     line_ends,
 )
+from fedjob_protocol._tables.summary import Basis
 from fedjob_protocol.aggregator_api import (
     RoundRecord,
 )
@@ -93,8 +94,10 @@ class RoundLogFile:
         if self._surveyed_rows is None:  # each commit asks, and the record is long
             first = self.record(0)
             if first and first.survey:
-                if any(site.summary.design.clearance for site in first.survey.sites):
-                    return None  # a project's sites hide their numbers of rows, and stop a job whose rows change
+                designs = [site.summary.design for site in first.survey.sites]
+                is_masked = first.survey.basis is Basis.TOTALS
+                if any(design.clearance or (design.has_formula and is_masked) for design in designs):
+                    return None  # the sites hide their numbers of rows, so only their fingerprints show a change
                 self._surveyed_rows = sum(site.summary.rows for site in first.survey.sites)
         return self._surveyed_rows
 

@@ -32,8 +32,8 @@ class Disclosure(Message):
     """Send sums by the exact time of each event, which can show single patients. Otherwise, a Cox model needs
     ``strata(.site)`` or ``timeGrid``."""
     allow_site_estimates: bool | None = None
-    """Send an estimate from this site's rows alone. By default, the site does so unless it requires secure aggregation.
-    An explicit ``false`` also refuses the terms ``.site`` and ``(1 | .site)``."""
+    """Send an estimate from this site's rows alone, as for the terms ``.site`` and ``(1 | .site)``. By default, the
+    site does so unless it requires secure aggregation. ``strata(.site)`` needs no consent."""
     allow_quantiles: bool = True
     """Count the values below thresholds that the server chooses. Quartiles and boosted trees need this."""
 

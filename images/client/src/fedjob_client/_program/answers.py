@@ -26,7 +26,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._statistics.known import STATISTICS
-from fedjob_protocol._statistics.screening import is_screened
+from fedjob_protocol._statistics.screening import hides_rows, is_screened
 from fedjob_protocol._steps.api import ClientAnswer
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
@@ -73,7 +73,9 @@ def described(
             about, refused=view.get("refusal"), privacy={"only": "the site's limits, and the joint verdict"}
         )
     elif about.task == "survey" and job is not None and job.privacy is not None:
-        about = replace(about, privacy={"only": "the number of rows, and settings"})
+        is_hidden = hides_rows(job.project, job.site_algorithm.name, job.privacy)
+        rows = "whether there is any row" if is_hidden else "the number of rows"
+        about = replace(about, privacy={"only": f"{rows}, and settings"})
     if about.task in ("survey", "evaluate"):
         about = replace(about, sent_bytes=len(answer.body.encode()))
     if view.get("reason"):

@@ -32,7 +32,7 @@ from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policies_of, policy_of
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_protocol._statistics.screening import is_screened
+from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 
@@ -156,7 +156,8 @@ def _outputs(about: Outgoing, loaded: Loaded, consents: Consents) -> list[str]:
     if not about.sent_bytes and (about.refused or about.error):
         return []
     has_figures = about.sent_bytes > 0 and about.task != "reveal"
-    outputs = [] if is_screened(config.project, config.privacy) else [ROW_COUNT]  # most messages repeat it
+    # Most messages repeat the number of rows.
+    outputs = [] if hides_rows(config.project, config.site_algorithm.name, config.privacy) else [ROW_COUNT]
     workload = policy_of(config)
     if not has_figures or not (about.task == "analyse" or about.purpose in workload.statistics):
         return outputs

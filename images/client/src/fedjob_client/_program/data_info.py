@@ -33,7 +33,9 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     fields["examples"] = announced_examples(trainer)
     table = table_of(trainer)
     is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
-    is_tiny = fields["examples"] in range(_MIN_COMPARED_EXAMPLES)
+    is_weight = table is not None and fields["examples"] == 1 and not loaded.context.is_member  # as under masks
+    rows = len(table.site.train.numbers) if table and is_weight else fields["examples"]
+    is_tiny = rows in range(_MIN_COMPARED_EXAMPLES)
     digest = loaded.provenance.rows_digest(config) if loaded.provenance and not is_tiny else None
     if digest and table and config.data.name == "table" and not is_simulated:
         digest = None if _has_few_distinct_rows(table.site.train.table) else digest

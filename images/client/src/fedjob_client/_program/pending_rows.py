@@ -11,6 +11,7 @@ from typing import Any
 
 from typing_extensions import override
 
+from fedjob_client._tables.pooled.one_site import OwnStudy
 from fedjob_client._tables.strict.history import RowHistory
 from fedjob_client._tables.strict.row_sets import RowSet
 from fedjob_client._tables.strict.whole_file import WholeFile
@@ -43,9 +44,9 @@ class _DeferredHistory(RowHistory):
     pending: PendingRows
 
     @override
-    def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
+    def use(self, file: WholeFile, sets: Sequence[RowSet], study: OwnStudy | None = None) -> None:
         if self.pending.is_committed:
-            RowHistory.use(self, file, sets)
+            RowHistory.use(self, file, sets, study)
         else:
-            RowHistory.use(replace(self, is_trial=True), file, sets)  # a trial compares, and stores nothing
-            self.pending.writes.append(partial(RowHistory.use, self, file, sets))
+            RowHistory.use(replace(self, is_trial=True), file, sets, study)  # a trial compares, and stores nothing
+            self.pending.writes.append(partial(RowHistory.use, self, file, sets, study))

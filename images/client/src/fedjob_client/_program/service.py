@@ -300,8 +300,6 @@ class Service:
             if self._trains_in_pod:
                 return await asyncio.to_thread(self._load_in_pod, config)
             loaded = await asyncio.to_thread(self._load, config)
-            if self.guard and self.guard.gate:
-                await asyncio.to_thread(self.guard.gate.judge_unscreened, loaded)
             # Refuse a job whose demands on privacy cannot be met, before it replaces the current one.
             await asyncio.to_thread(admit, loaded, may_create_ledger=True)
             if self.joined is not None:

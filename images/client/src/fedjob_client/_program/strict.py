@@ -5,25 +5,28 @@ and refuses a set of rows that is nearly equal to an earlier one. The client cal
 created a job's trainer. A *trial* compares with the history, but adds nothing.
 """
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import numpy as np
 
+from fedjob_client._datasets.cohort_state import definition_of
 from fedjob_client._datasets.csv_table import _rows
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, offer_of
 from fedjob_client._datasets.reading.options import format_among
 from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
 from fedjob_client._policy.offers import CSV
-from fedjob_client._policy.policy import Allowance, SitePolicy
+from fedjob_client._policy.policy import Allowance, SiteData, SitePolicy, query_of
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._policy.records import record_demand
 from fedjob_client._tables.example_trainer import ExampleTrainer
 from fedjob_client._tables.strict.examples import check_examples
 from fedjob_client._tables.strict.history import RowHistory
 from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
+from fedjob_client._tables.strict.studies import cohort_conditions, name_mark
 from fedjob_client._tables.strict.used_rows import used_rows
 from fedjob_client._tables.strict.whole_file import WholeFile, _codes, of_examples, read_whole
 from fedjob_client._tables.trainer import TableTrainer, awaits_clearance
@@ -32,8 +35,9 @@ from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
 
@@ -61,13 +65,17 @@ def guard_rows(
         return
     history = None
     if folder is not None:
+        mandate = mandate_of(site)
+        project = mandate.project if mandate else None
         history = make_history(
             folder=folder,
             job=config.job_name,
             terms=offer.strict,
             limits=limits,
             is_trial=is_trial,
-            continues_jobs=_has_sent_plain_sums(site),
+            continues_jobs=bool(project and ProjectHistory(project.folder).read().has_plain_sums),
+            marks=_marks(site, offer.strict.data),
+            cohort=cohort_conditions(definition_of(project.document)) if project else (),
         )
     if (examples := examples_of(trainer)) is not None:  # images or texts
         if history:
@@ -98,10 +106,18 @@ def _data_of_own_trainer(context: ClientContext) -> Dataset:
         raise ColumnError(f"{problem}: {error}; {remedy}", f"{problem}; {remedy}") from error
 
 
-def _has_sent_plain_sums(site: SitePolicy) -> bool:
-    """Return whether the job belongs to a project of two sites that has begun."""
-    mandate = mandate_of(site)
-    return bool(mandate and mandate.project and ProjectHistory(mandate.project.folder).read().has_plain_sums)
+def _marks(site: SitePolicy, name: str) -> tuple[str, ...]:
+    """Return the mark of a data set's place, and those of its other names in the policy."""
+
+    def place_of(entry: SiteData) -> str:
+        path = str(entry.path)
+        sheet = (entry.model_extra or {}).get("sheet")
+        return digest_of("place", path if url_parts(path) else os.path.realpath(path), query_of(entry), sheet)
+
+    places = {other: place_of(entry) for other, entry in site.data.items() if entry.path}
+    if name not in places:
+        return ()
+    return (places[name], *(name_mark(other) for other in places if other != name and places[other] == places[name]))
 
 
 def _as_whole_file(trainer: ExampleTrainer) -> WholeFile:

@@ -23,6 +23,7 @@ from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.cells import as_category, column_of
 from fedjob_client._tables.limits import EncodedColumn, check_limits, check_parameters, objections
+from fedjob_client._tables.pooled.one_site import OwnStudy
 from fedjob_client._tables.preprocessing import inputs
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.reading.settings import table_settings
@@ -55,6 +56,8 @@ class TableGuard:
         self.source = source
         self._history: RowHistory | None = None
         self._whole_file: WholeFile | None = None
+        self._own_study: OwnStudy | None = None
+        """Set by a workload that lists its columns for the site's own ledger."""
 
     def check_file(self, offer: Offer, terms: StrictTerms) -> None:
         """Check that the file has the columns that a policy names, and offers those that the job lists."""
@@ -92,7 +95,8 @@ class TableGuard:
     def keep_history(self, history: RowHistory) -> None:
         """Record the job's rows in a site's history, now and in each later call of `record_rows`."""
         self._history = history
-        self.record_rows(column.key for column in usable(self.source.site))
+        if self._whole_file is not None:
+            history.use(*self.row_sets(column.key for column in usable(self.source.site)), self._own_study)
 
     def record_rows(self, input_keys: Iterable[str]) -> None:
         """Record the rows of a model with these inputs, whose missing values decide which rows it drops.

@@ -26,6 +26,7 @@ from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import ArchitectureError, ColumnError
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import UNUSABLE, Outcome, Question, SiteSummary
@@ -91,6 +92,13 @@ class TableSource:
     def is_own_client(self) -> bool:
         """True if the job's owner has started this client, and it has the limits of such a client."""
         return self.limits == OWN_CLIENT and not self.context.is_member
+
+    def weight(self, rows: int) -> int:
+        """Return what the server learns of this site's number of rows, besides the total under masks."""
+        if self.clearance:
+            return 1
+        config = self.config
+        return min(rows, 1) if hides_rows(config.project, config.site_algorithm.name, config.privacy) else rows
 
     def training_rows(self) -> Rows:
         """Return the training rows of a model that has every usable column as an input."""

@@ -114,7 +114,7 @@ class TableTrainer:
         if self.num_examples is not None:  # the workload needs no summary yet
             return
         summary = self.summary(Question())
-        self.num_examples = summary.rows
+        self.num_examples = self.table_source.weight(summary.rows)
         has_policy = self._context.is_member or self.table_source.offer is not None
         if has_policy and summary.rows:
             self._guard.check_on_joining(summary)

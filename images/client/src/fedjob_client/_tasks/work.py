@@ -222,6 +222,6 @@ class StatisticWork(Work):
             contribution = site.contribution(self._statistic, state)
         except DisclosureError as error:
             raise RefusedError(str(error)) from None
-        if state.is_masked and site.clearance:  # this number is not masked
-            return {**contribution, EXAMPLES: 1}
+        if state.is_masked and job.table and (site.clearance or EXAMPLES in contribution):  # this number is not masked
+            return {**contribution, EXAMPLES: job.table.table_source.weight(contribution.get(EXAMPLES, 1))}
         return contribution

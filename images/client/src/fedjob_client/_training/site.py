@@ -220,8 +220,7 @@ class ClientSite:
     def _examples(self) -> int:
         """Return the weight of an answer without a training."""
         if self._table is not None:
-            hides_rows = self._table.table_source.clearance is not None  # a project's sums have no weights
-            return 1 if hides_rows else len(self.table)
+            return self._table.table_source.weight(len(self.table))
         count = getattr(self._trainer, "num_examples", None)
         if count is None:
             raise TrainerError("this step does not train, so its weight is unknown; give the trainer num_examples")

@@ -66,7 +66,7 @@ from fedjob_protocol._codes.metric_names import foremost, is_loss
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.halves import largest_half, steps_of, widened
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, compare_schema, half_type
-from fedjob_protocol._statistics.screening import is_screened
+from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
@@ -221,8 +221,8 @@ def train(  # noqa: PLR0913 - the parts of a site
         site = make_site(folder=context.state_folder, limits=limits, threads=context.threads)
     update = site.answer(algorithm, round_number, hardware("cpu"))
     if not algorithm.traits.trains:
-        hides_rows = job is not None and is_screened(job.project, job.privacy)
-        _log.info("round %d: summed over %d rows", round_number, len(site.table) if hides_rows else update.examples)
+        is_hidden = job is not None and hides_rows(job.project, job.site_algorithm.name, job.privacy)
+        _log.info("round %d: summed over %d rows", round_number, len(site.table) if is_hidden else update.examples)
     return update
 
 

@@ -33,7 +33,7 @@ def regression_warnings(record: RoundRecord) -> Iterator[tuple[str, str]]:
     """Yield the reason and the message of each warning about a round."""
     if record.confounded:  # how an intercept for each site would change the estimates
         cause = f"the site confounds the model: within sites, the coefficient of {shortened(record.confounded, 4)}"
-        yield "SiteConfounds", f"{cause}; to adjust for the site, use --formula with the term .site"
+        yield "SiteConfounds", f"{cause}; to adjust for the site, use --formula with strata(.site)"
     if record.fit is None:
         return
     terms_by_reason: dict[str, list[str]] = {}

@@ -26,7 +26,7 @@ def protection(results: JobResults) -> Iterator[str]:
     privacy = privacy_of(results.job)
     has_secure_aggregation = bool(privacy.min_parties)
     if has_secure_aggregation:
-        sizes = "" if results.clearance else ", and the number of examples of each site"
+        sizes = "" if results.hides_rows else ", and the number of examples of each site"
         yield (
             f"The sites masked their contributions (secure aggregation, at least {privacy.min_parties} parties), so "
             f"the server learned only totals{sizes}."

@@ -1,6 +1,8 @@
 """An approval ends with its job, and the results of a job stay as they are."""
 
 import json
+import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -11,9 +13,11 @@ from fedjob_client._federation.migration import migrate
 from fedjob_client._federation.received import received_by_agent
 from fedjob_client._federation.results import RECEIPT, fetch_results
 from fedjob_client._policy.mandate import state_name
+from fedjob_client._tables.strict.studies import FILE as HISTORY_FILE
 from fedjob_client.errors import RefusedError
-from tests.unit.client.federation.approval.hospital import an_analysis
+from tests.unit.client.federation.approval.hospital import COLUMNS, a_study, an_analysis
 from tests.unit.client.federation.test_results import Hub
+from tests.unit.client.policy.strict_member import ACCEPTED, Member
 
 ASKS_AGAIN = "AwaitingApproval: the job has ended at this site before, and its approval with it"
 
@@ -88,6 +92,25 @@ async def test_a_record_of_0_3_0_loses_its_approval_also_if_the_job_was_back_alr
     migrate(site.folder)
     assert site.folder.enrolment().format == 2
     assert site.announce(an_analysis()) == ASKS_AGAIN
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_the_studies_of_a_release_without_a_ledger_enter_it(site, has_run):
+    member = Member(site.path, entry={"offer": COLUMNS}, trainers=["builtin:linear"])
+    member.state = site.path
+    assert member.answer("age ~ 1", subset="weight > 90") == ACCEPTED
+    with closing(sqlite3.connect(site.path / HISTORY_FILE)) as database:
+        database.execute("DROP TABLE studies")
+    site.edit(trainers=["builtin:linear"])
+    for number, subset in enumerate([{}, {"subset": "weight > 77.77"}]):
+        analysis = a_study("age ~ 1", study=subset, job_uid=f"job-{number}")
+        site.announce(analysis)
+        assert site.approve() == "Approved"
+        if has_run:
+            (site.folder.job_folder(f"job-{number}") / f"tasks-{analysis.digest[-32:]}").touch()
+    migrate(site.folder)
+    answer = member.answer("age ~ 1", subset="weight < 77.77")
+    assert "together with earlier studies" in answer if has_run else answer == ACCEPTED
 
 
 async def test_an_earlier_model_keeps_its_personal_layers(site):

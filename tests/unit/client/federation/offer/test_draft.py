@@ -91,7 +91,8 @@ def test_rare_values_count_as_without_an_offer(tmp_path, is_listed):
     privacy = Privacy.model_validate({"secureAggregation": {}, "columns": [*columns, {"name": "ill"}]})
     for job in (study("ill ~ ward + factor(stage)"), training(label="ill", classes=2, heldOut=0)):
         first, second = (each.join(job.model_copy(update={"privacy": privacy})).trainer for each in (drafted, plain))
-        assert (first.figures(), first.num_examples) == (second.figures(), 160)
+        is_study = job.model.name == "none"  # whose masks also hide the number of rows
+        assert (first.figures(), first.num_examples) == (second.figures(), 1 if is_study else 160)
         assert drafted.join(job).trainer.summary(Question()) == plain.join(job).trainer.summary(Question())
 
 

@@ -121,6 +121,38 @@ async def test_a_project_pauses_if_too_few_remain_until_all_stewards_go_on(sites
         assert (await sites.verdict("pressure ~ age")).clearance
 
 
+@pytest.mark.parametrize("projects", [("risk", "risk", "risk"), (None, "risk", None), ("risk", "other", None)])
+async def test_projects_of_two_sites_and_single_studies_share_a_ledger(sites, projects):
+    async def mean(project, **subset):
+        job = await sites.job("pressure ~ 1", project=project, sites=SITES[:2], **subset)
+        await job.ask("north", SurveyStatistic(), Question(), is_masked=False)
+
+    first, second, third = projects
+    await mean(first)
+    await mean(second, subset="age > 51")
+    with pytest.raises(SiteRefusalError, match=r"north: .*together with earlier studies, the choice of rows"):
+        await mean(third, subset="age < 51")
+    await mean(third, subset="age <= 51")
+
+
+async def test_the_ledger_knows_the_subset_of_a_project_of_two_sites(sites):
+    await sites.ordinary("north", "pressure ~ 1")
+    job = await sites.job("pressure ~ 1", sites=SITES[:2], terms={"subset": "age > 51"})
+    await job.ask("north", SurveyStatistic(), Question(), is_masked=False)
+    with pytest.raises(SiteRefusalError, match="together with earlier studies"):
+        await sites.ordinary("north", "pressure ~ 1", subset="age < 51")
+
+
+async def test_a_masked_study_outside_a_project_tells_no_site_s_rows(sites):
+    job = await sites.job("pressure ~ age", project=None, subset="age > 40")
+    for site in SITES:
+        view = await job.ask(site, SurveyStatistic(), Question())
+        assert set(view.party.ready.examples.values()) == {1}
+        assert (await job.members[site].call("GET", "/v1/info", None))["examples"] == 1
+    survey, _ = await job.total(SurveyStatistic(), Question())
+    assert survey.sites[0].summary.rows == sum((patients(site).age > 40).sum() for site in SITES)
+
+
 async def test_two_sites_keep_their_own_rules_unless_they_grant_an_exception(sites):
     with pytest.raises(SiteRefusalError, match="allowSmallGroups"):
         await sites.job("pressure ~ sex", sites=SITES[:2])

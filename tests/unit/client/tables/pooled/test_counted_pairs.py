@@ -2,8 +2,7 @@
 
 import pytest
 
-from fedjob_client._tables.pooled.alone import judge_alone
-from fedjob_client.errors import RefusedError
+from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.pooled.sites import LEVELS, Sites, made_up
 
 SMALL = "could set apart fewer than 5 patients"
@@ -71,13 +70,9 @@ def test_the_spread_of_a_described_sum_may_not_have_a_product_of_one_patient(tmp
     assert SMALL in sites.refusal("ill ~ sex", derived=derived, describe=["x"])
 
 
-def test_one_of_two_sites_applies_these_rules_alone(tmp_path):
-    sites = Sites(tmp_path, with_one_old_and_heavy(1, sites=2), FLAGS)
-    judge_alone(sites.analysis("ill ~ age * sex + log(crp) + heavy"), sites.rows[0], 5)
+def test_a_site_applies_these_rules_where_it_has_no_others_to_count_with(tmp_path):
+    table, *_ = with_one_old_and_heavy(1)
+    member = strict_member.Member(tmp_path, table)
+    assert member.answer("ill ~ age * sex + log(crp) + heavy") == strict_member.ACCEPTED
     for formula, settings in ATTEMPTS:
-        with pytest.raises(RefusedError, match=SMALL):
-            judge_alone(sites.analysis(formula, **settings), sites.rows[0], 5)
-    sites.tables[0]["weight"][0] = 900
-    sites.freeze()
-    with pytest.raises(RefusedError, match="could rest on a single patient"):
-        judge_alone(sites.analysis("ill ~ I(weight^2)"), sites.rows[0], 5)
+        assert member.answer(formula, **settings).startswith(strict_member.SMALL), formula

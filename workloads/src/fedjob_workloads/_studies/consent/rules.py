@@ -69,25 +69,17 @@ def omitting_sites(study: StudySettings) -> str | None:
     return None
 
 
-def site_estimate_refusals(selection: Selection, *, with_baseline: bool) -> Iterator[str]:
-    """Refuse the terms and settings that give an estimate of one site, for a site without ``allowSiteEstimates``.
-
-    An interaction such as ``arm:.site`` always does. A site's own baseline, from ``.site`` or ``(1 | .site)``, counts
-    only ``with_baseline``, since most studies need one.
-    """
+def site_estimate_refusals(selection: Selection) -> Iterator[str]:
+    """Refuse the terms and settings that give an estimate of one site, for a site without ``allowSiteEstimates``."""
     formula = selection.formula
     if setting := omitting_sites(selection.parameters):
         yield f"statistics.allowSiteEstimates: {setting} shows the sums of single sites; remove it, {_ALLOW_ESTIMATES}"
-    names = []
-    for term in formula.terms:
-        if any(variable.key == SITE for variable in term):
-            is_interaction = len(term) > 1
-            if is_interaction or with_baseline:
-                names.append(label(term))
-    if formula.has_random_intercept and with_baseline:
-        names.append(f"(1 | {SITE})")
+    terms = [term for term in formula.terms if any(variable.key == SITE for variable in term)]
+    names = [*map(label, terms), *([f"(1 | {SITE})"] if formula.has_random_intercept else [])]
     if names:
-        remedy = f"remove the term, {_ALLOW_ESTIMATES}"
+        has_stand_in = all(len(term) == 1 for term in terms) and not selection.parameters.family.has_thresholds
+        way_on = f"write strata({SITE}) in the formula instead" if has_stand_in else "remove the term"
+        remedy = f"{way_on}, {_ALLOW_ESTIMATES}"
         yield f"statistics.allowSiteEstimates: {short_names(names)} gives this site's own estimate; {remedy}"
 
 

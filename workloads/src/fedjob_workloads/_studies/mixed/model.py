@@ -57,7 +57,7 @@ class _MixedModel(Model):
         if estimates.site_deviation == 0:
             yield "the variance between sites is estimated as 0 (a singular fit), so (1 | .site) changes no estimate"
         if self.view.site_count == 2:
-            yield "two sites tell little about the variance between sites; prefer .site to (1 | .site)"
+            yield "two sites tell little about the variance between sites; prefer strata(.site) to (1 | .site)"
 
 
 class LinearMixedModel(_MixedModel):

@@ -93,7 +93,7 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
         "is_further": is_further,
         "is_total_hidden": is_total_hidden,
         "failure": failure,
-        "site_count": result.flow.sites or len(site_sizes),
+        "site_count": words.site_count,
         "model": _fitted_model(words, flow),
         "flow": flow,
         "rows": _row_counts(report.rows, flow),
@@ -121,7 +121,7 @@ def analysis(report: Paper, words: Wording, hidden: frozenset[Counts] = frozense
 def _has_surveyed_rows(words: Wording) -> bool:
     """Return whether the figures by site describe this model. In a plan, they are of the rows that any model has."""
     if words.result.models and not words.job_results.clearance:
-        return sum(update.examples for update in words.job_results.final.contributors) == words.result.flow.analysed
+        return sum(site.summary.rows for site in words.job_results.survey.sites) == words.result.flow.analysed
     return words.settings.has_table_one
 
 

@@ -61,9 +61,16 @@ class Wording:
 
     @property
     def client_rows(self) -> dict[int, int]:
-        """The analysed rows of each client that has any. The sites of a project keep these numbers."""
-        if self.job_results.clearance:
-            return {}
+        """The analysed rows of each client that has any. Under masks, the sites keep these numbers."""
+        return {} if self.job_results.hides_rows else self._client_weights
+
+    @property
+    def site_count(self) -> int:
+        """The number of sites that have analysed rows."""
+        return self.result.flow.sites or (0 if self.job_results.clearance else len(self._client_weights))
+
+    @property
+    def _client_weights(self) -> dict[int, int]:
         stored = dict(enumerate(self.result.flow.by_client or ()))  # only a plan has them
         sizes = stored or {update.client: update.examples for update in self.job_results.final.contributors}
         return {client: rows for client, rows in sizes.items() if rows}

@@ -72,7 +72,7 @@ def _separation(view: View, regression: Regression) -> Iterator[str]:
 
 
 def _confounding(view: View, regression: Regression) -> Iterator[str]:
-    remedy = f"add {'strata(.site)' if view.outcome.family.has_baseline_hazard else '.site'} to the formula"
+    remedy = f"add {'.site' if view.outcome.family.has_thresholds else 'strata(.site)'} to the formula"
     if view.parameters.propensity:
         remedy += ", or .site to propensity"
     if changes := [*filter(None, map(_change_within_sites, regression.coefficients))]:

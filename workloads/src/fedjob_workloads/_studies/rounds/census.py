@@ -151,7 +151,7 @@ class Census:
             sums["present"] = sent.flags.sum(self._presence_slots, about="whether the site has any analysed row")
         if self._client_slots:
             sums["by_client"] = sent.counts.sum(
-                self._client_slots, about="the number of analysed rows, under the site's name"
+                self._client_slots, about="under the site's name, its analysed rows, or with masks whether it has any"
             )
         return sums
 
@@ -209,11 +209,12 @@ class Census:
             present[frame.client if len(present) > 1 else 0] = bool(len(frame))
             sums["present"] = present
         if self._client_slots:
-            sums["by_client"] = len(frame) * (np.arange(self._client_slots) == frame.client)
+            rows = min(len(frame), 1) if frame.consent.is_masked else len(frame)
+            sums["by_client"] = rows * (np.arange(self._client_slots) == frame.client)
         return sums
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:
-        """Return what later rounds need to know; ``weights`` are the analysed rows of each client.
+        """Return what later rounds need to know; ``weights`` are not 0 for the clients that have analysed rows.
 
         A flag becomes 0 or 1, so that the stored state does not depend on how many sites have raised it.
         """

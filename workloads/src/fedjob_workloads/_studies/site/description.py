@@ -14,7 +14,6 @@ from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._schemas.study_plan import in_model
-from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.wording import in_words
@@ -35,8 +34,6 @@ def check_lines(config: ClientConfig, trainer: Trainer) -> list[str] | None:
     masked = ", and only as masked parts of sums" if secure_aggregation(config.privacy) else ""
     lines.append(f"sent before round 1, about the complete rows{masked}:")
     lines += column_lines(summary)
-    if masked and not is_screened(config.project, config.privacy):
-        lines.append("masks do not hide any model's number of complete rows")
     return lines
 
 

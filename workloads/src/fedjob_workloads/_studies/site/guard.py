@@ -7,6 +7,7 @@ Its `StrictRules` run at three moments:
 3. ``check_levels`` checks the categories that the server sends after the survey.
 
 As in every job, the site also checks the columns of its file, and compares the rows with those of earlier jobs.
+Unless the sites of a project count together, `own_study` lists the columns for the site's own ledger.
 Each model of a plan passes all of this, and `plan_rows` compares the models with each other. No rule looks at the
 figures that `withholding` has taken out.
 
@@ -21,6 +22,7 @@ from typing_extensions import override
 from fedjob_client._datasets.offer import Offer, StrictTerms
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.guard import TableGuard
+from fedjob_client._tables.pooled.one_site import judge_study
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.small_groups import small_groups
 from fedjob_client._tables.strict.row_sets import RowSet
@@ -30,6 +32,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.site.own_study import SiteStudy
 from fedjob_workloads._studies.site.plan_rows import columns_of, compare_models, rows_of, sets_by_model
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable, naming_model
@@ -53,8 +56,11 @@ class StudyGuard(TableGuard):
             with naming_model(name):
                 columns_with_small_groups = small_groups(site, rows_of(site, frame), _counted(site, frame), offer)
                 source.strict_rules.check(frame, columns_with_small_groups)
-        if len(site.frames) > 1 and not source.clearance:
-            compare_models(site, source.limits)
+        if not source.clearance:
+            if len(site.frames) > 1:
+                compare_models(site, source.limits)
+            self._own_study = SiteStudy(site, source.config, offer)
+            judge_study(self._own_study, source.limits)
         # The rules have let this site take part without any row, so the later checks must not demand one.
         if not len(site.frame):
             source.limits = source.limits.model_copy(update={"min_rows": 0})

@@ -107,7 +107,7 @@ class StrictRules:
         if len(frame) < frame.eligible:  # without the incomplete rows, a group may have become small
             described = _only_described(frame.selection)
             _refuse_singling(singling_variables(_summed(frame.selection), sample, described), sample)
-        reasons = [*objections(frame), *_site_estimates(frame, self.limits)]
+        reasons = [*objections(frame), *_site_estimates(frame)]
         ratio = self.limits.max_parameter_ratio
         if model.parameters > ratio * sample.patient_count:
             unit = sample.unit.removesuffix("s")
@@ -152,7 +152,7 @@ class StrictRules:
         """Ask for the consent also where no row is analysed, since the total without a site shows its part too."""
         is_allowed = self.offer.strict.allows_site_estimates
         if omitting_sites(selection.parameters) and not is_allowed:
-            raise RefusedError("; ".join(site_estimate_refusals(selection, with_baseline=False)))
+            raise RefusedError("; ".join(site_estimate_refusals(selection)))
 
     def _check_model(self, frame: Frame) -> None:
         """If the study names no model, infer it from this site's outcome, and refuse it unless the policy lists it."""
@@ -209,7 +209,7 @@ class ClearedRules(StrictRules):
         if not len(frame):
             return
         self._check_model(frame)
-        if reasons := [*objections(frame), *_site_estimates(frame, self.limits)]:
+        if reasons := [*objections(frame), *_site_estimates(frame)]:
             raise RefusedError("; ".join(reasons))
 
 
@@ -258,13 +258,10 @@ def _refuse_singling(search: Iterator[Node], sample: Sample) -> None:
         raise RefusedError(f"statistics.allowSmallGroups: {short_names(texts)} {problem}; {remedy}, {_EXCEPTION}")
 
 
-def _site_estimates(frame: Frame, limits: Disclosure) -> Iterator[str]:
-    """Yield a refusal for each term that gives this site's own estimate, if the policy does not consent to that.
-
-    Its own baseline, as with ``+ .site``, is refused only if the policy says ``allowSiteEstimates: false`` explicitly.
-    """
+def _site_estimates(frame: Frame) -> Iterator[str]:
+    """Yield a refusal for each term that gives this site's own estimate, if the policy does not consent to that."""
     if not frame.consent.site_estimates:
-        yield from site_estimate_refusals(frame.selection, with_baseline=limits.allow_site_estimates is False)
+        yield from site_estimate_refusals(frame.selection)
 
 
 def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: Collection[str]) -> str | None:

@@ -2,21 +2,19 @@
 
 The screening comes first. Once it has accepted the analysis, the survey may be computed. The survey's roster shows that
 all sites have the same verdict, so the site commits it then, before the first masked figure leaves. Only after that
-does it take other tasks. A project of fewer than three sites has no screening, so each site judges it alone.
+does it take other tasks. A project of fewer than three sites has no screening, so each site judges it by its own
+ledger, like a single study.
 
 In either case, nothing leaves once the cohort has changed.
 """
 
 from pathlib import Path
 
-from fedjob_client._datasets.cohort_state import check_cohort, epoch_of
-from fedjob_client._datasets.reading.frozen import load_cohort
+from fedjob_client._datasets.cohort_state import check_cohort
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._program.project.screening import SiteScreening
-from fedjob_client._tables.pooled.alone import judge_alone
-from fedjob_client._tables.workload import cohort_rows
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import MIN_PARTIES
@@ -39,18 +37,6 @@ class ProjectGate:
         if is_screened(loaded.config.project, loaded.config.privacy):
             self._screening = SiteScreening(self._mandate, self._state_dir, loaded)
             loaded.screener = self._screening
-
-    def judge_unscreened(self, loaded: Loaded) -> None:
-        """Refuse a job without a screening that breaks the rules of projects at this site alone."""
-        table = loaded.table
-        if table is None or self._project.is_exception or is_screened(loaded.config.project, loaded.config.privacy):
-            return
-        document = self._project.document
-        offer = table.table_source.offer
-        cohort = load_cohort(self._project.folder)
-        rows = cohort_rows(document, cohort.table, cohort.since, epoch_of(document))
-        analysis = table.workload_part.project_analysis(table.config, document, rows)
-        judge_alone(analysis, rows, offer.min_cell if offer else 1)
 
     def admit(self, task: StepTask) -> None:
         """Refuse a task whose time has not come, and open the table for any other."""

@@ -6,36 +6,67 @@ columns are judged again behind them, since a pooled total minus two sites' know
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
+import numpy as np
+
 from fedjob_client._tables.pooled import refusals
-from fedjob_client._tables.pooled.algebra import owners_of, scaled, telling_rows
+from fedjob_client._tables.pooled.algebra import ROUNDING, owners_of, scaled, telling_rows, triangle_of
 from fedjob_client._tables.pooled.counting import PooledCount
 from fedjob_client._tables.pooled.depth import depths
 from fedjob_client._tables.pooled.exchange import Counts, Dialogue, RuleError, Verdict, add_up
-from fedjob_client._tables.pooled.isolation import IsolationSearch
+from fedjob_client._tables.pooled.isolation import IsolationSearch, TooLongError
 from fedjob_client._tables.pooled.ledger import Column, Ledger, in_all_epochs, last_epoch, unique, until
-from fedjob_client._tables.pooled.submission import CohortRows, Figure, Submission, Terms, columns_of
+from fedjob_client._tables.pooled.submission import CohortRows, ColumnSource, Figure, Submission, Terms, columns_of
+from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients
 
 
 class SiteTest:
-    """Tests lists of some columns on this site's patients alone."""
+    """Tests lists of some columns on this site's patients alone.
 
-    def __init__(self, rows: CohortRows, columns: Sequence[Column], min_cell: int) -> None:
+    With ``spared``, which flags some rows, only the combinations that are zero in all of these are tested.
+    """
+
+    def __init__(
+        self, rows: ColumnSource, columns: Sequence[Column], min_cell: int, spared: Array | None = None
+    ) -> None:
         columns = unique(columns)
         sample = telling_rows(rows, columns, min_cell)
         self._rows = rows
         self._position = {column: position for position, column in enumerate(columns)}
-        self._matrix = scaled(rows.matrix(columns, sample))
-        self._owners = owners_of(rows, sample)
+        matrix = scaled(rows.matrix(columns, sample))
+        is_spared = np.zeros(len(sample), dtype=bool) if spared is None else spared[sample]
+        self._spared = matrix[is_spared]
+        self._matrix = matrix[~is_spared]
+        self._owners = owners_of(rows, sample[~is_spared])
         self._min_cell = min_cell
         self._search = IsolationSearch(min_cell)
 
     def passes(self, columns: Sequence[Column]) -> bool:
         """Return whether each combination of the columns selects no patient, or enough."""
-        matrix = self._matrix[:, [self._position[column] for column in unique(columns)]]
-        return self._rows.can_compute(columns) and self._search.is_safe(matrix, self._owners)
+        matrix = self._combinations(columns)
+        return self._rows.can_compute(columns) and (not matrix.size or self._search.is_safe(matrix, self._owners))
+
+    def leave_out_isolated(self, columns: Sequence[Column]) -> None:
+        """Go on without the patients whom some columns set apart already, as far as the search finds them."""
+        with suppress(TooLongError):
+            while (matrix := self._combinations(columns)).size and (
+                found := self._search.isolated(matrix, self._owners)
+            ):
+                is_kept = ~np.isin(self._owners, found)
+                self._matrix = self._matrix[is_kept]
+                self._owners = self._owners[is_kept]
+
+    def _combinations(self, columns: Sequence[Column]) -> Array:
+        positions = [self._position[column] for column in unique(columns)]
+        matrix = self._matrix[:, positions]
+        spared = self._spared[:, positions]
+        if not spared.size:
+            return matrix
+        _, singular_values, directions = np.linalg.svd(triangle_of(spared))
+        return np.asarray(matrix @ directions[(singular_values > ROUNDING).sum() :].T)
 
     def can_extend(self, ledger: Ledger, columns: Sequence[Column]) -> bool:
         """Return whether further columns pass, and add no small group to those that exceptions have allowed."""

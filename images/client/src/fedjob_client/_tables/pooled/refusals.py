@@ -56,10 +56,30 @@ def small_group(figure: Figure, min_cell: int) -> str:
     return f"statistics.minCell: {problem}, {circumstances}; {figure.advice[:MAX_ADVICE]}, {_EXCEPTION}"
 
 
-def small_at_site(figure: Figure, min_cell: int) -> str:
+def small_at_site(figure: Figure, model: str, min_cell: int) -> str:
     """Refuse columns that fail at a site which has no others to count with."""
     problem = f"{figure.name} could set apart fewer than {min_cell} patients"
-    return f"statistics.minCell: {problem}; {figure.advice[:MAX_ADVICE]}, {_EXCEPTION}"
+    return _at_site("allowSmallGroups", problem, "merge levels, use fewer terms, widen the subset", model)
+
+
+def combined_at_site(figure: Figure, model: str, min_cell: int, others: str) -> str:
+    """Refuse columns that fail there only together with others."""
+    problem = f"together with {others}, {figure.name} could set apart fewer than {min_cell} patients"
+    ways = "use their subsets and thresholds or distant ones, merge levels, use fewer terms"
+    return _at_site("allowSimilarRows", problem, ways, model)
+
+
+def too_large_at_site(limit: int) -> str:
+    """Refuse a study that such a site cannot check."""
+    problem = f"the study has more than {limit} groups and terms to check"
+    return _at_site("allowSmallGroups", problem, "merge levels, use fewer terms and described columns", "")
+
+
+def _at_site(consent: str, problem: str, ways: str, model: str) -> str:
+    """Word a site's own refusal, which begins with its rule. A figure's advice could quote the site's levels."""
+    where = f" (in model {model!r})" if model else ""
+    exception = f"or write `statistics: {{{consent}: true}}` in the site's policy"
+    return f"statistics.{consent}: {problem}; {ways}, {exception}{where}"
 
 
 def dominated(name: str) -> str:

@@ -8,6 +8,9 @@ the data. The table ``files`` has the tokens of each version of a file. ``jobs``
 as ``members`` one bit for each token and set; in memory, that is a `Usage`. A job has several entries, with tokens from
 different lists of columns, so that its rows are still recognised after a new export has changed one column.
 
+These comparisons see only pairs of sets, but of any jobs and across changes of the file. Combinations of studies are
+seen by the site's own ledger, which `studies` keeps in the same file and under the same commit.
+
 A project of three or more sites judges its own analyses by their pooled numbers of patients. They are in
 ``project_jobs``. Nothing else may share patients and columns with such a project, whichever comes first, unless the
 policy allows that overlap. A project that has begun to share them goes on; then even equal sets are a danger. A site
@@ -34,6 +37,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import StrictTerms
+from fedjob_client._tables.pooled.one_site import OwnStudy, is_judged_by_ledger, judge_with_earlier
 from fedjob_client._tables.strict.row_sets import (
     ANALYSED,
     PATIENT,
@@ -47,6 +51,7 @@ from fedjob_client._tables.strict.row_sets import (
     usage_of,
 )
 from fedjob_client._tables.strict.shared_patients import EarlierUse, PresentFile, UsedRows
+from fedjob_client._tables.strict.studies import FILE, LOCK_SECONDS, PastStudy, enter, name_mark, studies_on
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
@@ -54,10 +59,8 @@ from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import Answer
 
-FILE: Final = "_used_rows.sqlite"
 FORMAT: Final = 1
 """The version of the tables, and of the way in which cells become tokens."""
-LOCK_SECONDS: Final = 60.0
 _TABLES: Final = (
     "secret (key BLOB NOT NULL)",
     "files (digest TEXT PRIMARY KEY, columns TEXT, tokens BLOB)",
@@ -154,9 +157,13 @@ class RowHistory:
     project: ProjectUse | None = None
     continues_jobs: bool = False
     """True in a project of two sites that has sent sums. Its analyses are stored like ordinary jobs."""
+    marks: tuple[str, ...] = ()
+    """Further ways for the ledger to recognise the data set, besides its name and its content."""
+    cohort: tuple[str, ...] = ()
+    """In a project: the conditions by which its rows were taken from the file."""
 
-    def use(self, file: WholeFile, sets: Sequence[RowSet]) -> None:
-        """Store a job's sets durably. Raise `RefusedError` if an earlier job forbids one of them, or storing fails."""
+    def use(self, file: WholeFile, sets: Sequence[RowSet], study: OwnStudy | None = None) -> None:
+        """Store a job's sets and study durably. Raise `RefusedError` if earlier jobs forbid it, or storing fails."""
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:
@@ -169,6 +176,8 @@ class RowHistory:
             for model, found in overlaps.items():
                 for overlap in found:
                     self._check_similarity(overlap, counted_unit(file.patients), model)
+            if study:
+                self._enter(database, file, study)
             for columns in recognising_columns(file, self.terms):
                 columns_json = json.dumps(columns)
                 for usage_by in models.values():
@@ -183,6 +192,22 @@ class RowHistory:
         if exposing:
             _log.info("the job %s has summed these rows, so they hide no patient of another site", exposing[0].job)
         return bool(exposing)
+
+    def _enter(self, database: sqlite3.Connection, file: WholeFile, study: OwnStudy) -> None:
+        """Judge a study by the ledger of its data set. One that the policy exempts is entered all the same."""
+        content = np.sort(_hasher(database, file)(sorted(file.cells)))
+        marks = (name_mark(self.terms.data), *self.marks, f"content {_digest(content.tobytes())}")
+        is_judged = is_judged_by_ledger(self.limits)
+        if is_judged:
+            judge_with_earlier(study, studies_on(database, marks), self.limits.min_cell)
+        past = PastStudy(
+            job=self.job,
+            at=utc_now().isoformat(timespec="seconds"),
+            marks=marks,
+            record=study.record.model_copy(update={"cohort": self.cohort}),
+            judged_rows=len(study.rows) if is_judged else None,
+        )
+        enter(database, past)
 
     def _check_shared_patients(self, database: sqlite3.Connection, file: WholeFile, sets: Sequence[RowSet]) -> None:
         """Refuse a new overlap between a project and anything else."""

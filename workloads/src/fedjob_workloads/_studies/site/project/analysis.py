@@ -1,6 +1,6 @@
 """Turn the job of a study into its submission to a project's pooled rules, with one part for each fit of its plan."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -10,7 +10,7 @@ from fedjob_client._datasets.offer import offer_of
 from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import Column, Ledger
 from fedjob_client._tables.pooled.refusals import in_model, too_many_columns
-from fedjob_client._tables.pooled.submission import Analysis, CohortRows, Figure, Submission, columns_of
+from fedjob_client._tables.pooled.submission import Analysis, CohortRows, ColumnSource, Figure, Submission, columns_of
 from fedjob_client._tables.reading.settings import column_keys, table_settings
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
@@ -37,39 +37,59 @@ from fedjob_workloads._studies.site.project.spreads import spreads
 from fedjob_workloads._studies.site.project.variables import Variables
 
 
-class StudyAnalysis(Analysis):
-    """A study in a project. Raises `RefusedError` if it needs levels that the project does not declare."""
-
-    def __init__(self, config: ClientConfig, project: Project, rows: CohortRows) -> None:
-        self._declared = Declared(project)
-        self._rows = rows
-        offer = offer_of(config.data)
-        self._is_exception = offer is not None and offer.is_exception
-        listed = (config.privacy.columns if config.privacy else None) or ()
-        categories = {name_key(column.name): column.categories or () for column in listed}
-        ignored = column_keys(table_settings(config.data).ignore)
-        behind_dot = [key for key in categories.keys() - ignored if not self._declared.is_date(key)]
+def in_project(config: ClientConfig, project: Project, rows: CohortRows) -> "StudyAnalysis":
+    """Return a project's study. Raise `RefusedError` if it needs levels that the project does not declare."""
+    declared = Declared.of(project)
+    offer = offer_of(config.data)
+    is_exception = offer is not None and offer.is_exception
+    listed = (config.privacy.columns if config.privacy else None) or ()
+    categories = {name_key(column.name): column.categories or () for column in listed}
+    ignored = column_keys(table_settings(config.data).ignore)
+    behind_dot = [key for key in categories.keys() - ignored if not declared.is_date(key)]
+    try:
+        selections = StudyParameters.model_validate(config.site_algorithm.parameters).selections(behind_dot)
+    except FormulaError as error:
+        raise RefusedError(f"formula: {error}") from None
+    if names_sites(selections[MAIN].parameters.subset):
+        raise RefusedError("project: all its sites take part in the main model; use .site in a further one's subset")
+    # Every model counts the levels of a column that any of them has as a factor.
+    categorical = frozenset(
+        key
+        for selection in selections.values()
+        for key in selection.surveyed
+        if key in selection.categorical or categories.get(key) or declared.is_category(key)
+    )
+    for key in sorted(categorical):
+        levels = declared.levels.get(key, ())
+        if not levels or any(key_among(value_key(name), levels) not in levels for name in categories.get(key, ())):
+            remedy = "use cut() or a threshold, or have the sites list them in their offers and amend the project"
+            raise RefusedError(f"project: it does not declare these categories of column {key!r}; {remedy}")
+    for name, selection in () if is_exception else selections.items():
         try:
-            self._selections = StudyParameters.model_validate(config.site_algorithm.parameters).selections(behind_dot)
+            declared.check_spelling([*selection.required, *selection.variables, selection.parameters.subset])
         except FormulaError as error:
-            raise RefusedError(f"formula: {error}") from None
-        self.further_models = tuple(name for name in self._selections if name != MAIN)
-        if names_sites(self._selections[MAIN].parameters.subset):
-            raise RefusedError(
-                "project: all its sites take part in the main model; use .site in a further one's subset"
-            )
-        # Every model counts the levels of a column that any of them has as a factor.
-        self._categorical = frozenset(
-            key
-            for selection in self._selections.values()
-            for key in selection.surveyed
-            if key in selection.categorical or categories.get(key) or self._declared.is_category(key)
-        )
-        for key in sorted(self._categorical):
-            levels = self._declared.levels.get(key, ())
-            if not levels or any(key_among(value_key(name), levels) not in levels for name in categories.get(key, ())):
-                remedy = "use cut() or a threshold, or have the sites list them in their offers and amend the project"
-                raise RefusedError(f"project: it does not declare these categories of column {key!r}; {remedy}")
+            raise RefusedError(in_model(name, f"formula: {error}")) from None
+    return StudyAnalysis(selections, declared, categorical, rows, is_exception=is_exception)
+
+
+class StudyAnalysis(Analysis):
+    """The models of a study by their names. ``categorical`` has the columns whose levels they count."""
+
+    def __init__(
+        self,
+        selections: Mapping[str, Selection],
+        declared: Declared,
+        categorical: frozenset[str],
+        rows: ColumnSource,
+        *,
+        is_exception: bool = False,
+    ) -> None:
+        self._selections = selections
+        self._declared = declared
+        self._categorical = categorical
+        self._rows = rows
+        self._is_exception = is_exception
+        self.further_models = tuple(name for name in selections if name != MAIN)
 
     @override
     def submission(self, ledger: Ledger) -> Submission:
@@ -88,7 +108,8 @@ class StudyAnalysis(Analysis):
 
     def _named(self, optional: Iterable[Figure], model: str) -> Iterator[Figure]:
         """Name a model's optional figures. The plan has one survey, which looks for its own under the plain names."""
-        further_keys = self._selections[model].surveyed - self._selections[MAIN].surveyed
+        first = next(iter(self._selections.values()))  # the main model, unless a site has no row for it
+        further_keys = self._selections[model].surveyed - first.surveyed
         of_survey = {withheld.overall(column(key)) for key in further_keys}
         for figure in optional:
             yield figure._replace(name=withheld.of_model(model, figure.name))
@@ -96,8 +117,6 @@ class StudyAnalysis(Analysis):
                 yield figure
 
     def _of_fit(self, selection: Selection, ledger: Ledger) -> list[Submission]:
-        if not self._is_exception:
-            self._declared.check_spelling([*selection.required, *selection.variables, selection.parameters.subset])
         outcome = selection.formula.outcome
         model = selection.parameters.model
         family = selection.parameters.family

@@ -36,7 +36,7 @@ class FormulaCohort(FormulaRows, CohortRows):
         self.patients = table.patients
         self.epoch = epoch
         self._summable = [key for key, column in table.columns.items() if column.kind not in UNUSABLE]
-        self._declared = Declared(project)
+        self._declared = Declared.of(project)
 
     @override
     def meeting(self, condition: str) -> Array:

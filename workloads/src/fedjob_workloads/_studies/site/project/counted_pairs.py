@@ -7,7 +7,7 @@ have the diagnosis, and so tells it if only one is old and heavy. The same holds
 So two kinds of cells are listed:
 
 - the *margins* of each pair, which are its cells without the conditions on one column;
-- all cells of a pair with a computed outcome, or with a threshold that joins columns and so has no margins.
+- all cells of a pair with a chosen outcome, or with a threshold that joins columns and so has no margins.
 
 A *chosen* group is one like a threshold, which a researcher can move until one patient is left.
 """
@@ -44,8 +44,8 @@ def in_analysed_rows(study: CodedStudy) -> Iterator[Figure]:
             yield study.figure([*first, *second], _cells(study, [*first, *second]))
     outcome = study.formula.outcome
     for first, second in pairs:
-        has_computed_outcome = outcome in first and source_column(outcome) is None
-        if has_computed_outcome or any(map(_joins_columns, [*first, *second])):
+        has_chosen_outcome = outcome in first and _is_chosen(study, [outcome])
+        if has_chosen_outcome or any(map(_joins_columns, [*first, *second])):
             yield study.figure([*first, *second], _cells(study, [*first, *second]))
 
 

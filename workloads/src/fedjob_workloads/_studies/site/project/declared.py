@@ -3,7 +3,8 @@
 Columns and levels go by their keys.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Self
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.projects import Project
@@ -17,21 +18,37 @@ from fedjob_protocol._tables.summary import Kind
 class Declared:
     """The kinds and levels of the columns, and the columns without missing values."""
 
-    def __init__(self, project: Project) -> None:
-        self.keys = sorted(set(map(name_key, project.columns)))
-        self.complete = frozenset(map(name_key, project.complete))
-        self.kinds = {name_key(column.name): column.kind for column in project.declared}
-        self.spellings = {name_key(column.name): column.categories or () for column in project.declared}
+    def __init__(
+        self,
+        keys: Iterable[str],
+        kinds: Mapping[str, Kind | None],
+        spellings: Mapping[str, Sequence[str]],
+        complete: Iterable[str] = (),
+    ) -> None:
+        self.keys = sorted(set(keys))
+        self.complete = frozenset(complete)
+        self.kinds = kinds
+        self.spellings = spellings
         self.levels: dict[str, Levels] = {}
         self.with_letters: set[str] = set()
         """The columns that have letters such as Y and N, which are read as 1 and 0."""
-        for column in project.declared:
-            keys = [value_key(category) for category in column.categories or ()]
-            answers = short_answers(keys)
-            if keys:
-                self.levels[name_key(column.name)] = tuple(dict.fromkeys(answers.get(key, key) for key in keys))
+        for key, categories in spellings.items():
+            levels = [value_key(category) for category in categories]
+            answers = short_answers(levels)
+            if levels:
+                self.levels[key] = tuple(dict.fromkeys(answers.get(level, level) for level in levels))
             if answers:
-                self.with_letters.add(name_key(column.name))
+                self.with_letters.add(key)
+
+    @classmethod
+    def of(cls, project: Project) -> Self:
+        """Return the declarations of a project."""
+        return cls(
+            keys=map(name_key, project.columns),
+            kinds={name_key(column.name): column.kind for column in project.declared},
+            spellings={name_key(column.name): column.categories or () for column in project.declared},
+            complete=map(name_key, project.complete),
+        )
 
     def is_category(self, key: str) -> bool:
         """Return whether a column is a factor in every model, unlike numbers with a few listed values."""

@@ -12,8 +12,6 @@ from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
 from fedjob_client._tables.pooled.refusals import too_many_columns
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.catalogue import OfferedColumn
-from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.functions import Levels, source_column
 from fedjob_protocol._formula.tree import Node, column
@@ -99,14 +97,10 @@ class Variables:
 
 def own_variables(columns: Mapping[str, Values], categorical: Collection[str]) -> Variables:
     """Return the coding that one site's rows give, for a study without a project's declarations."""
-    declared = []
-    two_valued = set()
-    for key, values in columns.items():
-        kind = Kind.DATE if values.kind == "Date" else Kind.NUMBER
-        levels = values.as_category(column(key)).levels if values.kind == "Category" or key in categorical else None
-        declared.append(OfferedColumn.model_construct(name=key, kind=kind, categories=levels))
-        if kind is Kind.NUMBER and is_binary(values.data[~np.isnan(values.data)]):
-            two_valued.add(key)
-    project = Project.model_construct(columns=tuple(columns), complete=(), declared=tuple(declared))
-    with_levels = frozenset(each.name for each in declared if each.categories)
-    return Variables(Declared(project), with_levels, frozenset(two_valued))
+    kinds = {key: Kind.DATE if values.kind == "Date" else Kind.NUMBER for key, values in columns.items()}
+    factors = {key: values for key, values in columns.items() if values.kind == "Category" or key in categorical}
+    levels = {key: values.as_category(column(key)).levels for key, values in factors.items()}
+    numbers = {key: values.data for key, values in columns.items() if kinds[key] is Kind.NUMBER}
+    two_valued = frozenset(key for key, data in numbers.items() if is_binary(data[~np.isnan(data)]))
+    declared = Declared(columns, kinds, dict.fromkeys(columns, ()) | levels)
+    return Variables(declared, frozenset(declared.levels), two_valued)
