@@ -92,7 +92,9 @@ def _approved_project() -> fedjob.Project:
     heart.invite(researcher="analyst")
     run_python(["-m", "fedjob", "federation", "login", "analyst.invitation"], timeout=WAIT_SECONDS)
     about = {"name": "risk", "purpose": "A benchmark", "researchers": ["analyst"], "until": "2099-12-31"}
-    Path("project.yaml").write_text(json.dumps({**about, "data": "patients", "columns": COLUMNS, "complete": COLUMNS}))
+    analyses = {"first": "I(num > 0) ~ age + sex"} | {name: f"I(num > 0) ~ age + sex + {name}" for name in COVARIATES}
+    sample = {"data": "patients", "columns": COLUMNS, "complete": COLUMNS}
+    Path("project.yaml").write_text(json.dumps({**about, **sample, "analyses": analyses}))
     heart.propose("project.yaml")
     project = fedjob.Federation("heart").project("risk")
     _until(lambda: all(site.verdict == "AwaitingApproval" for site in project.sites().details.sites))

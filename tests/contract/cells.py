@@ -154,6 +154,7 @@ def _member_options(subject, root, index):
         "trainers": [subject.trainer or f"builtin:{subject.model}"],
         "algorithms": [subject.strategy if subject.traits.has_site_code else "FedAvg"],
         "statistics": {},
+        "trustResearchers": True,
         "report": {"localBaseline": "localBaseline" in subject.training},
     }
     if steps := subject.group_training.get(site, {}).get("localSteps"):

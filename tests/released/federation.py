@@ -1,7 +1,9 @@
 """A hub and its sites in one folder, each with the programs of any release."""
 
 import json
+import re
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -59,6 +61,24 @@ class Federation(ExitStack):
         report = model.with_name("report.json")
         wait_until(report.exists, self.logs)
         return json.loads(report.read_bytes())
+
+    def with_stewards(self, sites, call):
+        """Return the result of a call, while the sites approve each job about which their agents ask them."""
+        approved = set()
+
+        def is_over():
+            for site in sites:
+                for job in re.findall(r"waits for your approval; .* show (\w{8})\b", self.outputs[site]()):
+                    if (site, job) not in approved:
+                        approved.add((site, job))
+                        self.output(site, "approve", job)
+            return calling.done()
+
+        with ThreadPoolExecutor() as pool:
+            calling = pool.submit(call)
+            wait_until(is_over, self.logs, 1200)
+        assert approved, "nobody was asked"
+        return calling.result()
 
     def wait_for_line(self, party, text):
         wait_until(lambda: text in self.outputs[party](), self.logs)

@@ -64,7 +64,7 @@ def test_a_further_study_needs_no_new_invitation_or_confirmation(folder, expecte
         for site in SITES:
             federation.join(site)
         federation.draft("second", "weight ~ age + sex")
-        federation.output("hub", "run", "second.yaml")
+        federation.with_stewards(SITES, lambda: federation.output("hub", "run", "second.yaml"))
         report = federation.report_at("north", "second")
         overview = federation.ask("hub", "federation", "show", NAME)
         assert federation.ask("north", "keys")["code"] == expected["keys"]["code"]

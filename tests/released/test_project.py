@@ -5,6 +5,7 @@ import pytest
 from tests.released.federation import NAME
 from tests.released.project import PARTIES, PROJECT, ProjectFederation, cohort_rows
 from tests.released.releases import SINCE_0_4, kept, roughly
+from tests.released.serving import SITES
 from tests.released.surface import broken, keys
 from tests.support.runs import PROGRAMS
 
@@ -34,12 +35,14 @@ def test_the_project_goes_on_with_its_history(folder, expected):
     with ProjectFederation(folder, UPGRADED) as federation:
         federation.start()
         stored = federation.stored_outcomes()
-        close, new = federation.analyse("close-threshold", "new")
+        (repeated,) = federation.analyse("threshold")  # what has run counts as listed
+        close, new = federation.with_stewards(SITES, lambda: federation.analyse("close-threshold", "new"))
         (barred,) = federation.analyse("main", researcher="student")
         jobs = federation.ask("north", "jobs", PROJECT)
         overview = federation.ask("hub", "federation", "show", NAME)
 
     assert kept(stored, expected["outcomes"]) == expected["outcomes"]
+    assert "refusal" not in repeated
     assert "I(age > 51)" in close["refusal"]
     assert_same_figures(new, expected["later"]["new"])
     assert "barred student" in barred["refusal"]
@@ -53,7 +56,7 @@ def test_the_project_goes_on_with_its_history(folder, expected):
 def test_an_amendment_keeps_the_cohorts_and_the_grid_of_the_curves(folder, expected):
     with ProjectFederation(folder, UPGRADED) as federation:
         federation.start()
-        federation.propose(reference="ethics vote 7")
+        federation.propose(reference="ethics vote 7", analyses={"close": "marker ~ I(age > 51) + sex"})
         curves, close = federation.analyse("curves", "close-threshold")
 
     assert cohort_rows(folder) == expected["rows"]

@@ -8,8 +8,9 @@ import pytest
 
 import fedjob
 from tests.released.releases import SINCE_0_2
-from tests.released.serving import at_site, run_with_sites
+from tests.released.serving import SITES, at_site, run_with_sites
 from tests.support.runs import PROGRAMS
+from tests.support.runs import fedjob as run_program
 
 pytestmark = pytest.mark.parametrize("release", SINCE_0_2, ids=str)
 
@@ -35,7 +36,13 @@ def test_a_site_has_its_key_and_its_spending(release, folder):
     assert re.findall(r"\d+\.\d+", shown) == re.findall(r"\d+\.\d+", expected["ledger"]) != []
 
 
-def test_a_masked_study_gives_the_released_model(folder):
+def test_a_masked_study_gives_the_released_model_once_the_policies_list_it(folder):
+    for site in SITES:
+        check = ("check", "../masked.yaml", "--site=site.yaml", "--state-dir=state")
+        refused = run_program(*check, cwd=folder / site, program=str(PROGRAMS / "fedjob-client"))
+        (entry,) = re.findall(r"analyses there: (.*)", refused.stdout + refused.stderr)
+        with (folder / site / "site.yaml").open("a") as policy:
+            policy.write(f"analyses:\n- {entry}\n")
     today = run_again(folder, "masked").model()
     for name, values in fedjob.open(folder / "masked").model().items():
         np.testing.assert_allclose(today[name], values, rtol=1e-6)

@@ -24,7 +24,7 @@ def write_site(folder, seed=0):
     folder.mkdir(exist_ok=True)
     write_table(folder / "patients.csv", cohort(seed) | {"insurer": ["a", "b"] * 75})
     data = {"patients": {"name": "table", "path": "patients.csv", "ignore": ["insurer"]}}
-    policy = {"data": data, "trainers": ["builtin:logistic"], "statistics": {}}
+    policy = {"data": data, "trainers": ["builtin:logistic"], "statistics": {}, "trustResearchers": True}
     (folder / "site.yaml").write_text(json.dumps(policy), encoding="utf-8")
     return folder / "site.yaml"
 

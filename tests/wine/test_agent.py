@@ -92,7 +92,7 @@ def test_an_agent_completes_a_study(windows, heart, tmp_path):
     team = ProjectTeam(tmp_path, heart.home, heart.command)
     team.agents = heart.agents
     team.log_in("analyst")
-    team.propose()
+    team.propose(analyses={"main": "ill ~ age + sex"})
     page = f"{url}project?id=heart-risk"
     assert "You have approved" in post(page, action="approve", version=version(page)).text
     team.approve()

@@ -24,7 +24,9 @@ def test_the_guide_leads_from_an_invitation_to_reports_and_a_model(heart, tmp_pa
     assert heart.hub
     with_trees = ("--set", "trainers=[builtin:logistic, builtin:linear, builtin:trees]")
     sources = {site: (file, *with_trees) for site, file in made_up_files(tmp_path).items()}
-    team.start(sources, **yaml.safe_load(blocks("yaml")[0]) | {"workloads": ["studies", "trees"]})
+    proposal = yaml.safe_load(blocks("yaml")[0])
+    analyses = proposal["analyses"] + yaml.safe_load(blocks("yaml")[1])["analyses"]
+    team.start(sources, **proposal | {"workloads": ["studies", "trees"], "analyses": analyses})
     monkeypatch.chdir(tmp_path / "analyst")
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "analyst"))
     monkeypatch.setenv("no_proxy", "*")
@@ -34,7 +36,7 @@ def test_the_guide_leads_from_an_invitation_to_reports_and_a_model(heart, tmp_pa
     with pytest.raises(fedjob.ResultError, match="its estimates are in report"):
         project.save_model(1, "study.safetensors")
 
-    project.fit(label="ill", model="trees", timeout=300)
+    project.fit("forest", timeout=300)
     project.save_model(2, "trees.json", format="xgboost")
     assert json.loads((tmp_path / "analyst/trees.json").read_text())["learner"]["feature_names"] == [
         "age",

@@ -53,7 +53,7 @@ def test_four_members_fit_the_pooled_model_once_their_policies_allow_it(tmp_path
 
     def member(name, policy):
         folder = tmp_path / name
-        (folder / "site.yaml").write_text(policy, encoding="utf-8")
+        (folder / "site.yaml").write_text(f"trustResearchers: true\n{policy}", encoding="utf-8")
         options = ("--site", str(folder / "site.yaml"), "--state-dir", str(folder), "--server-ca", certificate)
         return hand_started(folder, f"https://{address}", 1, *options, FEDJOB_REGISTRATION_TOKEN=f"token-of-{name}")
 

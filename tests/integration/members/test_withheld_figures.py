@@ -45,6 +45,7 @@ def run_study(root, faults=(), study=STUDY, of_server=None, of_sites=None):
         def start(site):
             table[table.site == site].drop(columns=["site", "id"]).to_csv(root / f"{site}.csv", index=False)
             policy = {"strict": True, "statistics": {}, "data": {"patients": {"name": "table", "path": f"{site}.csv"}}}
+            policy["trustResearchers"] = True
             (root / f"{site}.yaml").write_text(json.dumps(policy))
             options = ("--site", str(root / f"{site}.yaml"), "--group", site, "--state-dir", str(root / site))
             variables = {**faulty, "FEDJOB_CLIENT_INDEX": str(SITES.index(site)), **(of_sites or {}).get(site, {})}

@@ -159,6 +159,7 @@ def test_members_that_demand_secure_sums_refuse_a_plain_job_and_log_their_proof(
     rule = {"secureAggregation": {"parties": {name: key.strip() for name, key in keys.items()}}}
     data = {"patients": {"name": "table", "path": "patients.csv"}}
     policy = {"data": data, "trainers": ["builtin:logistic"], "statistics": {}, "require": rule}
+    policy["trustResearchers"] = True
     spec = {
         "rounds": 25,
         "model": {"name": "logistic"},

@@ -148,7 +148,7 @@ class ActiveJob(Answer):
 
 
 class ProjectStatus(Answer):
-    """A project, which each of its sites approves once for many jobs."""
+    """A project, which each of its sites approves with its list of analyses."""
 
     name: Label
     """Name of the project."""
