@@ -28,7 +28,7 @@ from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.site import table as site_table
-from fedjob_workloads._studies.site.project import form
+from fedjob_workloads._studies.site.project import route
 from tests.integration.disclosure.patients import patients
 from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject
@@ -104,7 +104,7 @@ def test_any_other_sum_by_decade_is_refused(tmp_path, monkeypatch, table, asked,
 
 
 def test_a_method_that_is_not_sent_by_site_is_refused_in_a_pooled_analysis(tmp_path, monkeypatch):
-    monkeypatch.setattr(form, "by_site_advice", lambda *_, **__: None)
+    monkeypatch.setattr(route, "by_site_advice", lambda *_, **__: None)
     with pytest.raises(RefusedError, match="have not judged"):
         LocalProject(tmp_path, patients()).fit("marker ~ age", validation="Apparent")
 
