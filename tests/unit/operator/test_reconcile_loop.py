@@ -27,6 +27,7 @@ from fedjob_protocol._codes.reasons import Reason
 from tests.support.builders import CLUSTER, EPOCH, a_job, at, info, seen, settled
 from tests.support.ports import FakePods, FakePrograms, FakeStore
 from tests.support.virtual_time import now, settle
+from tests.unit.operator.core.lifecycle.test_upgrade import HELD
 from tests.unit.operator.virtual import in_virtual_time, within
 
 APPLIED = a_job().with_status(term=0).build()
@@ -323,6 +324,15 @@ async def test_a_job_gets_the_id_of_the_operators_key(before):
     async with playing(job=job, platform=replace(CLUSTER, key_id="ours")) as stage:
         await settle()
         assert {status.key_id for status in stage.store.written} == {"ours"}
+
+
+@in_virtual_time
+async def test_a_held_job_keeps_the_key_id_under_which_its_own_operator_takes_it_back():
+    job = HELD["state in the pod"][0].with_status(key_id="theirs").build()
+    async with playing(job=job, platform=replace(CLUSTER, key_id="ours")) as stage:
+        await settle()
+        assert stage.store.written[-1].reason == "OtherRelease"
+        assert {status.key_id for status in stage.store.written} == {"theirs"}
 
 
 @pytest.mark.costly

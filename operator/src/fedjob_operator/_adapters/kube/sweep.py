@@ -50,13 +50,16 @@ class Sweep:
         """Sweep until cancelled."""
         for number in count(1):
             await asyncio.sleep(SWEEP_SECONDS)
-            for namespace, jobs in self._by_scope(resting()).items():
-                try:
-                    await self._compare_pods(namespace, jobs)
-                    if number % SWEEPS_PER_JOB_LIST == 0:
-                        await self._compare_jobs(namespace, jobs)
-                except ApiError as error:
-                    log.warning("cannot check the finished and suspended jobs, trying again later: %s", error)
+            await self._sweep(resting(), number)  # a variable of this loop would keep deleted jobs in memory
+
+    async def _sweep(self, resting: Sequence[RestingJob], number: int) -> None:
+        for namespace, jobs in self._by_scope(resting).items():
+            try:
+                await self._compare_pods(namespace, jobs)
+                if number % SWEEPS_PER_JOB_LIST == 0:
+                    await self._compare_jobs(namespace, jobs)
+            except ApiError as error:
+                log.warning("cannot check the finished and suspended jobs, trying again later: %s", error)
 
     def _by_scope(self, jobs: Sequence[RestingJob]) -> dict[str | None, list[RestingJob]]:
         """Group jobs by the namespace of the list that covers them; ``None`` is the whole cluster."""
