@@ -108,7 +108,7 @@ def test_the_python_guide_and_a_label_give_the_results_of_the_files(heart):
     def of_files(**options):
         return fedjob.Job.from_tables(files, privacy={"secure_aggregation": {}}, **options).run()
 
-    assert names["run"].digest == of_files(formula="ill ~ age + sex + .site").digest
+    assert names["run"].digest == of_files(formula="ill ~ age + sex + strata(.site)").digest
     assert federation.job(label="ill").run().digest == of_files(label="ill").digest
     with pytest.warns(fedjob.FedjobWarning, match="north has joined, and its old key works until"):
         federation.invite("north")

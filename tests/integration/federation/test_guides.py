@@ -72,7 +72,7 @@ def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path
             return parts and all(getattr(site, name) == fact for site in parts for name, fact in facts.items())
 
         def approve():
-            assert "ill ~ age + sex + .site" in shell(APPROVE, sites[0])
+            assert "ill ~ age + sex + strata(.site)" in shell(APPROVE, sites[0])
             typed_at(sites[1:], APPROVE.splitlines()[-1])
             wait_until(lambda: last_job_has(has_results=True), lambda: f"the results\n{server.log()}", 300)
 

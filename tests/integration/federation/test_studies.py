@@ -28,7 +28,13 @@ def files(heart):
 
 
 def test_a_drafted_study_has_the_digest_of_listen_and_reaches_every_site(heart, tmp_path):
-    heart.command("init", "--federation", "heart", "--data", "patients", "--formula", FORMULA)
+    formula = FORMULA.replace("strata(.site)", ".site")  # which can predict
+    for agent in heart.agents.values():
+        agent.command("set", "statistics.allowSiteEstimates=true")
+    for name, agent in heart.agents.items():
+        has_consent = lambda name=name: "allowSiteEstimates" in heart.hub.catalogue().sites[name].consents  # noqa: E731
+        agent.wait_until(has_consent, f"the consent of {name}")
+    heart.command("init", "--federation", "heart", "--data", "patients", "--formula", formula)
     heart.command("run", "job.yaml", "--dir", "first")
     document = yaml.safe_load((heart.home / "job.yaml").read_text())
     digest = Folder(heart.home / "first").status().model.digest

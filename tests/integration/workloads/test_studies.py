@@ -67,6 +67,11 @@ def test_masks_change_nothing_with_an_empty_site_a_tiny_one_and_rare_or_single_l
         assert {each.reason for each in runs[-1].status.warnings} == {"Study"}
     assert "note: 123 of 183 rows are analysed; left out: 60 outside the subset" in job.notes
     assert runs[0].digest == runs[1].digest
+    weights = [
+        {update.examples for record in run.rounds().details[1:] for update in record.contributors} for run in runs
+    ]
+    assert (max(weights[0]) > 10, weights[1]) == (True, {0, 1})
+    assert "examples of each site" not in runs[1].report().methods
     pooled = smf.ols("pressure ~ ill + stage + C(grade) + smoker + crp", table.query("age >= 18")).fit()
     assert estimate(runs[1], "ill") == pytest.approx(pooled.params["ill"], rel=1e-8)
     assert job.try_client(0)["algorithm"]["rows"] == 0

@@ -100,9 +100,9 @@ class Flow(Answer):
     uncounted: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
     """The variables whose numbers of missing values a project withholds."""
     sites: int | None = Field(default=None, exclude_if=is_absent)
-    """The number of sites with analysed rows, in a project, whose records have no site's number of rows."""
+    """The number of sites with analysed rows, in a project or a plan, whose records do not show it."""
     by_client: tuple[int, ...] | None = Field(default=None, exclude_if=is_absent)
-    """The analysed rows by the index of the client, in a plan, whose records count the rows of all models together."""
+    """The analysed rows by the index of the client, in a plan that a release up to 0.5.0 has stored."""
 
 
 class Summary(Answer):

@@ -34,7 +34,7 @@ def member(tmp_path_factory):
         ("Surv(pmin(discharged, '2030-11-01') - admitted, ill) ~ arm + strata(.site)", {}),
         ("ward ~ age + (1 | .site)", {"positive": ["east"], "subset": "admitted >= '2030-02-01'"}),
         ("ordered(ward, levels = c('east', 'west', 'roof', 'cellar')) ~ age", {"model": "ordinal"}),
-        ("ill ~ . - treated - reweighed - smokes - chart", {}),
+        ("ill ~ . - treated - reweighed - smokes - frail - chart", {}),
     ],
 )
 def test_an_ordinary_study_is_accepted(member, formula, settings):

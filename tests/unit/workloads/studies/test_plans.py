@@ -25,7 +25,7 @@ SURVIVAL = {"formula": "Surv(years, ill) ~ arm", "positive": [1], "timeGrid": 0.
 
 
 def figures(result, *, by="arm", with_table_one=False):
-    left_out = {"models": True, "flow": {"by_client"}}
+    left_out = {"models": True, "flow": {"sites"}}
     left_out["equation"] = {"inputs": {"stage": {"levels"}}}  # the spellings in the survey, which all models share
     if not with_table_one:
         left_out |= {"baseline": {"characteristics"}, "notes": True, "worded": True}
@@ -57,7 +57,8 @@ def test_each_model_has_the_result_that_it_has_alone():
     assert [model.name for model in plan.models] == list(models)
     for model in plan.models:
         assert figures(model.result) == figures(studied(table, **main | models[model.name])), model.name
-        assert sum(model.result.flow.by_client) == model.result.flow.analysed
+        has_empty_site = any("no complete row" in warning for warning in model.result.warnings)
+        assert model.result.flow.sites == (2 if has_empty_site else 3)
         assert not model.result.baseline.characteristics
 
 

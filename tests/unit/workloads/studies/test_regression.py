@@ -64,7 +64,7 @@ def test_a_site_that_confounds_is_named_with_the_estimate_within_sites():
     table["pressure"] -= 40 * table.centre
     result = studied(table, "pressure ~ age")
     assert_equal(effects(result, "within_sites")["age"], smf.ols("pressure ~ age + centre", table).fit(), "age")
-    assert "add .site to the formula" in result.warnings[0]
+    assert "add strata(.site) to the formula" in result.warnings[0]
 
 
 def test_a_misspelt_word_is_refused():

@@ -200,7 +200,7 @@ def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
 
 
 def _revealed_counts(study: StudyParameters) -> Iterator[str]:
-    """Name the counts that leave without masks: the weight of the site's sums, and the census's ``by_client``."""
+    """Name the counts that leave without masks."""
     lead = "The coordinator learns this site's exact number of complete rows"
     if study.models:
         yield f"{lead} for each model, and how many rows any of them uses. That can show how the models overlap."

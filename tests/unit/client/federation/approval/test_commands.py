@@ -39,10 +39,12 @@ def typed(site, capsys):
 def test_show_explains_a_study_and_stores_nothing_about_the_rows(site, typed):
     site.edit(require=demand())
     site.list_keys(SITES, confirms=False)
-    site.announce(a_study("ill ~ age + .site", privacy=SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}))
+    columns = [{"name": "age"}, {"name": "ill"}]
+    site.announce(a_study("ill ~ age + strata(.site)", privacy=SECURE | {"columns": columns}))
     before, text = {*site.path.rglob("*")}, typed("show", "risk")
     for part in (
-        "ill ~ age + .site",
+        "ill ~ age + strata(.site)",
+        "Of only three sites",
         "Columns: age, ill\n",
         "north, south, lake",
         "model and the report",
@@ -102,26 +104,26 @@ def test_the_summary_says_what_a_subset_reveals_despite_the_masks(site, subset):
     privacy = SECURE | {"columns": [{"name": "age"}, {"name": "ill"}]}
     site.announce(a_study("ill ~ age", study={"subset": subset}, privacy=privacy))
     summary = summary_in(site.show())
-    for warning in ("this site's exact number of complete rows with weight > 60.", "whom the subset excludes"):
-        assert (warning in summary) == bool(subset)
+    assert ("whom the subset excludes" in summary) == bool(subset)
+    assert "exact number" not in summary
 
 
 @pytest.mark.parametrize("privacy", [SECURE, None])
-def test_a_project_warns_of_the_size_of_a_subset_only_without_masks(privacy):
-    analysis = a_study("ill ~ age", study={"subset": "weight > 60"}, privacy=privacy)
-    job = analysis.config.model_copy(update={"project": "heart"})
-    assert any("exact number" in line for line in policy_of(job).risks(job)) == (privacy is None)
-
-
 @pytest.mark.parametrize(
     ("study", "warning"),
     [
+        ({"subset": "weight > 60"}, "exact number of complete rows with weight > 60."),
         ({"models": [{"name": "heavy", "subset": "weight > 60"}]}, "exact number of complete rows with weight > 60."),
         ({"models": [{"name": "crude", "formula": "ill ~ arm"}]}, "exact number of complete rows for each model"),
-        ({"by": "arm", "siteEstimates": True}, "this site's effect of arm shows despite the masks"),
     ],
 )
-def test_a_study_warns_of_masked_sums_that_have_a_place_for_each_site(study, warning):
+def test_a_study_warns_of_the_size_of_a_subset_only_without_masks(privacy, study, warning):
+    job = a_study("ill ~ age", study=study, privacy=privacy).config
+    assert any(warning in line for line in policy_of(job).risks(job)) == (privacy is None)
+
+
+def test_a_study_warns_of_masked_sums_that_have_a_place_for_each_site():
+    study, warning = {"by": "arm", "siteEstimates": True}, "this site's effect of arm shows despite the masks"
     job = a_study("ill ~ age + arm", study=study, privacy=SECURE).config
     assert any(warning in line for line in policy_of(job).risks(job))
 

@@ -209,8 +209,7 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
 
     # A crude estimate follows from the outcomes at each level of its variable.
     without_crude: set[str] = set()
-    clearance = words.job_results.clearance
-    if with_hidden_outcome or (clearance and clearance.is_exception):  # an exception may allow a tiny site
+    if with_hidden_outcome or words.may_have_tiny_site:
         without_crude.add(SITE)
     if _hides_outcomes(arms):
         without_crude.update((by, words.by or "", *by_columns))

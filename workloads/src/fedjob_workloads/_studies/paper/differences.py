@@ -252,7 +252,7 @@ class ShownCounts:
             yield "exclusions"
         if SITE in columns_of(conditions):
             sizes = self._main.client_rows.values()
-            if any(is_small(rows, self._min_count) for rows in sizes):
+            if self._main.may_have_tiny_site or any(is_small(rows, self._min_count) for rows in sizes):
                 yield "rows"
             if any(variable.hidden_sites for variable in self._report.table1):
                 yield from ("events", "arms")

@@ -61,19 +61,24 @@ class Wording:
 
     @property
     def client_rows(self) -> dict[int, int]:
-        """The analysed rows of each client that has any. Under masks, the sites keep these numbers."""
-        return {} if self.job_results.hides_rows else self._client_weights
+        """The analysed rows of each client that has any; empty under masks, and if a plan has further rows."""
+        stored = dict(enumerate(self.result.flow.by_client or ()))
+        sizes = stored or {update.client: update.examples for update in self.job_results.final.contributors}
+        if self.job_results.hides_rows or (self.result.flow.sites and sum(sizes.values()) != self.result.flow.analysed):
+            return {}
+        return {client: rows for client, rows in sizes.items() if rows}
+
+    @property
+    def may_have_tiny_site(self) -> bool:
+        """True if the sites' numbers of rows are unknown, and no rule of a project has ruled out a small one."""
+        clearance = self.job_results.clearance
+        return clearance.is_exception if clearance else not self.client_rows
 
     @property
     def site_count(self) -> int:
         """The number of sites that have analysed rows."""
-        return self.result.flow.sites or (0 if self.job_results.clearance else len(self._client_weights))
-
-    @property
-    def _client_weights(self) -> dict[int, int]:
-        stored = dict(enumerate(self.result.flow.by_client or ()))  # only a plan has them
-        sizes = stored or {update.client: update.examples for update in self.job_results.final.contributors}
-        return {client: rows for client, rows in sizes.items() if rows}
+        with_rows = [update for update in self.job_results.final.contributors if update.examples]
+        return self.result.flow.sites or len(self.client_rows or with_rows)
 
     @property
     def by(self) -> str | None:

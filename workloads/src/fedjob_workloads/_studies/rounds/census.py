@@ -150,8 +150,8 @@ class Census:
             sums["powers"] = sent.before_fit.sum(2, about="the sum of a numeric outcome, and of its squares")
             sums["present"] = sent.flags.sum(self._presence_slots, about="whether the site has any analysed row")
         if self._client_slots:
-            sums["by_client"] = sent.counts.sum(
-                self._client_slots, about="under the site's name, its analysed rows, or with masks whether it has any"
+            sums["by_client"] = sent.flags.sum(
+                self._client_slots, about="whether the site has any analysed row, under its name"
             )
         return sums
 
@@ -209,8 +209,7 @@ class Census:
             present[frame.client if len(present) > 1 else 0] = bool(len(frame))
             sums["present"] = present
         if self._client_slots:
-            rows = min(len(frame), 1) if frame.consent.is_masked else len(frame)
-            sums["by_client"] = rows * (np.arange(self._client_slots) == frame.client)
+            sums["by_client"] = float(len(frame) > 0) * (np.arange(self._client_slots) == frame.client)
         return sums
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:

@@ -145,8 +145,7 @@ class FlowSection(Section):
             missing=missing,
             joins_exclusions=withholds_eligible(view.selection, view.clearance),
             uncounted=tuple(label((node,)) for node in withheld_gaps(view.selection, view.clearance)) or None,
-            sites=view.site_count if view.clearance else None,
-            by_client=tuple(map(int, view.counts.get("by_client", ()))) or None,
+            sites=view.site_count if view.clearance or "by_client" in view.counts else None,
         )
 
     @property
