@@ -337,6 +337,7 @@ def test_a_site_replaces_a_pod_on_the_cpu_until_the_job_fails_or_gets_the_device
     north.add_data("scans", home / "north.npz", "scans.npz")
     for_gpus = {"requests": {"cpu": "100m", "memory": "300Mi"}}  # the node is too small for the default
     north.install(*from_example(home, "north"), values=chart_values(loaded_images["client"], gpuResources=for_gpus))
+    give_consent(north.kubectl)
     await_sites(kubectl, 1)
     north.command("confirm", north.code(), "--without-secure-aggregation")
     code = stored_code(kubectl, home, COUNTING)
@@ -391,6 +392,7 @@ def test_a_script_reaches_its_own_node_as_the_steward_read_but_no_pod_starts_wit
     north.add_data("scans", home / "north.npz", "scans.npz")
     values = chart_values(image, extraEnv=variables(NODE=start_on_node(sites_cluster, image, stack)))
     north.install(*from_example(home, "north"), values=values)
+    give_consent(north.kubectl)
     await_sites(kubectl, 1)
     north.command("confirm", north.code(), "--without-secure-aggregation")
     code = stored_code(kubectl, home, ON_NODE + COUNTING)
@@ -447,6 +449,7 @@ def test_a_site_refuses_code_if_its_cluster_ignores_network_policies(
     north.add_data("scans", home / "north.npz", "scans.npz")
     values = chart_values(image, extraEnv=variables(SERVER=north.start_server(image), CALLER="script"))
     north.install(*from_example(home, "north"), values=values)
+    give_consent(north.kubectl)
     await_sites(kubectl, 1)
     north.command("confirm", north.code(), "--without-secure-aggregation")
     code = stored_code(kubectl, home, CALL + COUNTING)

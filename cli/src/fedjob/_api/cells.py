@@ -104,7 +104,10 @@ class _Module:
         if dataclasses.is_dataclass(kind) and kind.__module__ in MAIN:
             texts = {key: self._constant(item) for key, item in getattr(value, "__dict__", {}).items()}
         if not texts or None in texts.values():
-            raise refusal(self._title, f"it uses the global {name}, of type {kind.__name__}")
+            problem = f"it uses the global {name}, of type {kind.__name__}"
+            if kind.__module__ == "builtins":
+                problem += ", which may have data, since it is long or the cells do not spell out its values"
+            raise refusal(self._title, problem)
         self.check_current(kind)
         self.add(kind.__qualname__.partition(".")[0])
         values = ", ".join(f"{key}={text}" for key, text in texts.items())
@@ -128,9 +131,27 @@ class _Module:
             is_same = ast.literal_eval(text) == value
         except (ValueError, SyntaxError):
             return f"float({text!r})" if kind is float else None  # nan and inf have no literal
+        if not self._is_written(value):
+            return None
         if kind is set and value:  # its order differs between processes
             text = "{" + ", ".join(sorted(map(repr, value))) + "}"
         return text if is_same else None
+
+    def _is_written(self, value: Any, *, is_nested: bool = False) -> bool:
+        """Return false for a list or a text that the cells do not spell out, as the rows of a file would be."""
+        if isinstance(value, str | bytes):
+            return value in self._literals or not (is_nested or len(value.splitlines()) > 1)
+        if not isinstance(value, list | tuple | set | dict):
+            return not is_nested or value is None or isinstance(value, bool) or abs(value) in self._literals
+        items = [*value, *value.values()] if isinstance(value, dict) else value
+        is_shape = not is_nested and all(type(item) is int for item in items)  # or a range
+        return is_shape or all(self._is_written(item, is_nested=True) for item in items)
+
+    @functools.cached_property
+    def _literals(self) -> set[object]:
+        nodes = [node for _, tree in self._cells for node in ast.walk(tree)]
+        keywords = {node.arg for node in nodes if isinstance(node, ast.keyword)}  # as in dict(rate=0.1)
+        return keywords | {node.value for node in nodes if isinstance(node, ast.Constant)}
 
     def _import_of(self, name: str, value: Any) -> str | None:
         """Return a statement that imports a value: as the notebook did, or else from the module that defines it."""

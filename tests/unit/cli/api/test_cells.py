@@ -66,6 +66,8 @@ def test_the_client_gets_the_class_as_it_is_now(sent, cells):
     ("cells", "text"),
     [
         (["import numpy\nX = numpy.ones(3)", returning("X")], "global X, of type ndarray"),
+        (["import json\nX = json.loads('[{\"age\": 61}]')", returning("X")], "global X, of type list, which may"),
+        (["X = 'age;61'.replace(';', '\\n')", returning("X")], "global X, of type str, which may"),
         (["X = list(range(5000))", returning("X")], "global X, of type list"),
         (["def make():\n    class T: pass\n    return T\nT = make()"], "inside a function"),
         (["class B: pass", returning("1", "class T(B):"), "class B: pass"], "B was defined again"),
