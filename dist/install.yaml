@@ -5419,8 +5419,8 @@ spec:
               projects:
                 description: The projects that have not ended.
                 items:
-                  description: A project, which each of its sites approves once for
-                    many jobs.
+                  description: A project, which each of its sites approves with its
+                    list of analyses.
                   properties:
                     approved:
                       description: Number of sites that have approved it, and of all

@@ -357,7 +357,7 @@ spec:
                 type: array
                 maxItems: 100
                 items:
-                  description: A project, which each of its sites approves once for many jobs.
+                  description: A project, which each of its sites approves with its list of analyses.
                   type: object
                   properties:
                     name:
