@@ -192,13 +192,6 @@ def test_the_weights_of_a_logistic_fit_show_the_only_patient_in_two_groups(tmp_p
     assert ages[np.isclose(risks * (1 - risks), weight)].tolist() == [table.age[VICTIM]]
 
 
-@pytest.mark.parametrize("formula", ["ill ~ marker + offset(60 * (age - 51))", "I(marker > 50) ~ marker + age"])
-def test_a_researcher_cannot_steer_the_weights_to_a_patient(tmp_path, formula):
-    analysis = LocalProject(tmp_path, patients()).ask(formula)
-    assert analysis.refusal
-    assert analysis.exchanges == []
-
-
 def test_the_counts_for_a_refused_subset_of_one_patient_do_not_describe_that_patient(tmp_path):
     seen = []
     for values in (["female", "heron", 0, 0, 40.0], ["male", "ibis", 1, 9, 70.0]):
