@@ -176,7 +176,6 @@ def altered(job, path, value):
         ({"formula": "age ~ 1"}, ["config", "data", "name"], "staff"),
         ({"formula": "age ~ 1"}, ["config", "trainer"], "mine:Trainer"),
     ],
-    ids=str,
 )
 def test_settings_that_only_a_manifest_can_change_count_too(entry, path, value):
     project = project_with(entry)
