@@ -42,7 +42,7 @@ def by_site_advice(selection: Selection, *, may_be_linear: bool) -> str | None:
         stating = "" if study.model else 'state model="logistic" if the outcome is 0 or 1, '
         return f"{cause}; leave out the term with .site, {stating}{_FEWER_GROUPS}"
     if formula.has_site_term or formula.has_random_intercept:
-        return "adjust for the site with strata(.site) instead"
+        return "this term also needs allowSiteEstimates at every site; adjust for the site with strata(.site) instead"
     return None
 
 
