@@ -75,11 +75,15 @@ def test_the_brier_score_of_two_factors_has_the_outcome_of_their_only_common_pat
     table = with_one_patient_on_both_drugs()
     table.loc[VICTIM, "ill"] = 1
     given = {"coefficients": {"(Intercept)": 0, "aspirin": 1, "statin": 1, "age": of_age}}
-    (found,) = outside_a_project(table, "ill ~ aspirin + statin + age", has_consent, validation=given).validation
     if not has_consent:
+        with pytest.raises(RefusedError, match="aspirin with statin could set apart"):
+            outside_a_project(table, "ill ~ aspirin + statin + age", has_consent, validation=given)
+        del given["coefficients"]["age"]  # the fit then only counts that patient
+        (found,) = outside_a_project(table, "ill ~ aspirin + statin", has_consent, validation=given).validation
         assert found.total is None
         assert "combination" in found.reason
         return
+    (found,) = outside_a_project(table, "ill ~ aspirin + statin + age", has_consent, validation=given).validation
 
     # The fit has told the rows of each cell, and the events with each drug.
     drugs = table.aspirin + table.statin

@@ -14,7 +14,6 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._tables.cells import cells_of, is_binary
-from fedjob_client._tables.pooled.isolation import isolates_few
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._formula.functions import Levels, has_levels, operands
 from fedjob_protocol._formula.terms import Term, distinct, label
@@ -133,30 +132,7 @@ class ModelColumns:
         columns = [Column(), *self._columns, *self._main_effects(others), *self._coded(self._balanced)]
         return Design(tuple(dict.fromkeys(columns))).matrix(self.frame)
 
-    def isolates_rows(self) -> bool:
-        """Return whether a weighted sum of the columns is zero in all but a few rows."""
-        formula = self._formula
-        described = [node for node in self._described if self._values(node).kind == "Number"]
-        described = [node for node in described if not self._is_factor(node)]
-        variables = [*self.frame.selection.modelled, *described]
-        computed = [node for node in variables if not self._is_factor(node) and node.kind == "Call"]
-        others = distinct([formula.outcome, formula.start, formula.time, *formula.offsets, *self._strata, self._by])
-        columns = [*self._columns, *self._main_effects([*others, *described, *self._numbers_inside(computed)])]
-        columns += self._coded([*self._balanced, *self._balanced_by_arm])
-        design = Design((Column(), *dict.fromkeys(columns)))
 
-        def blocks() -> Iterator[Array]:
-            return (matrix for _, matrix in design.blocks(self.frame))
-
-        return isolates_few(blocks, self.sample.min_cell, self.sample.patients)
-
-    def _numbers_inside(self, variables: Iterable[Node]) -> Iterator[Node]:
-        """Yield the complete columns of numbers from which variables are computed. The survey tells their sums."""
-        for node in distinct(part for variable in variables for part in variable.walk()):
-            if node.kind == "Column":
-                values = self.sample.values(node)
-                if values.kind == "Number" and np.isfinite(values.data).all():
-                    yield node
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:

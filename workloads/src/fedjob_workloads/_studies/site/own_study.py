@@ -59,6 +59,7 @@ class SiteStudy:
             columns=tuple(sorted(key for key in site.surveyed_rows if key in read and read[key].kind != "Date")),
             factors=tuple(sorted(key for key, values in read.items() if values.kind == "Category")),
             withheld=tuple(sorted(unsent)),
+            tells_event_times=site.frame.consent.event_times,
         )
         self.rows: ColumnSource = self._rows(self._columns)
 
@@ -169,7 +170,7 @@ def _fits(
     plan: Mapping[str, Selection], record: StudyRecord, columns: Mapping[str, Values], rows: ColumnSource
 ) -> list[OwnFit]:
     """Return the fits, in which all groups that the site sends are required."""
-    sent = dict(_sent_models(plan, record.withheld))
+    sent = dict(_sent_models(plan, record))
     if not sent:
         return []
     read, _ = _keys(sent.values())
@@ -182,14 +183,15 @@ def _fits(
     return [_own_fit(fit, sent[fit.name], record.withheld) for fit in fits]
 
 
-def _sent_models(plan: Mapping[str, Selection], unsent: Collection[str]) -> Iterator[tuple[str, Selection]]:
+def _sent_models(plan: Mapping[str, Selection], record: StudyRecord) -> Iterator[tuple[str, Selection]]:
+    """Yield the models that have rows, without the settings that form no group at this site."""
     for name, selection in plan.items():
-        if withheld.of_model(name) in unsent:
+        if withheld.of_model(name) in record.withheld:
             continue
-        if withheld.of_model(name, withheld.GROUPS) in unsent:
-            yield name, replace(selection, parameters=selection.parameters.model_copy(update={"by": None}))
-        else:
-            yield name, selection
+        unset: dict[str, object] = {"periods": (), "time_grid": None} if record.tells_event_times else {}
+        if withheld.of_model(name, withheld.GROUPS) in record.withheld:
+            unset["by"] = None
+        yield name, replace(selection, parameters=selection.parameters.model_copy(update=unset))
 
 
 def _coded_outcome(selection: Selection, columns: Mapping[str, Values]) -> Iterator[str]:

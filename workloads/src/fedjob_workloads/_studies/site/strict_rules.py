@@ -289,7 +289,4 @@ def _small_groups(frame: Frame, model: ModelColumns, columns_with_small_groups: 
         return f"fewer than {min_cell} {model.sample.unit} of an arm have an event in some period; use wider periods"
     if not frame.consent.clearance and (name := dominated_term(frame)):  # a project tests it on all sites together
         return dominated(name)
-    if model.isolates_rows():
-        few = f"fewer than {min_cell} {model.sample.unit}"
-        return f"together, the columns single out {few}; remove one that nearly follows from others"
     return None

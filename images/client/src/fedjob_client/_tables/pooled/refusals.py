@@ -58,7 +58,7 @@ def small_group(figure: Figure, min_cell: int) -> str:
 
 def small_at_site(figure: Figure, model: str, min_cell: int) -> str:
     """Refuse columns that fail at a site which has no others to count with."""
-    problem = f"{figure.name} could set apart fewer than {min_cell} patients"
+    problem = f"{figure.name} could set apart fewer than {min_cell} patients, alone or together with the other terms"
     return _at_site("allowSmallGroups", problem, "merge levels, use fewer terms, widen the subset", model)
 
 
