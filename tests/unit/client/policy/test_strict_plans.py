@@ -51,7 +51,7 @@ def test_an_ordinary_plan_is_accepted_also_a_second_time(tmp_path, entry):
         ("ill ~ I(weight == 77.77)", "77.77"),
         ({"formula": "ill ~ oldest", "by": "oldest"}, "oldest"),
         ({"propensity": "arm ~ I(age > 68) + weight"}, "age > 68"),
-        ({"propensity": "arm ~ exp(weight)"}, "single out"),
+        ({"propensity": "arm ~ exp(weight)"}, "single patient"),
         ({"propensity": "arm ~ smokes + age"}, "arm:smokes"),
         ({"propensity": "arm ~ ward + frail"}, "factors alone"),
         ({"propensity": "arm ~ age * .site"}, "allowSiteEstimates"),
