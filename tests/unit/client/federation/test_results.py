@@ -1,5 +1,6 @@
 """A site fetches model and report."""
 
+import asyncio
 import hashlib
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from fedjob_client._federation import results
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.site_api import JobNotice
-from tests.integration.cli.test_page import CHROMIUM, seen
+from tests.support.browser import browser_tab
 
 MODEL = {"model.safetensors": bytes(range(100))}
 
@@ -56,21 +57,30 @@ async def test_a_large_or_altered_model_is_not_stored(tmp_path):
     assert not [*tmp_path.iterdir()]
 
 
+def seen(*files):
+    """Return the text of each page once the browser has nothing more to load."""
+    with browser_tab() as tab:
+        texts = []
+        for file in files:
+            tab.page.goto(file.as_uri(), wait_until="networkidle")
+            texts.append(tab.page.inner_text("body"))
+        return texts
+
+
 @pytest.mark.slow
-@pytest.mark.skipif(CHROMIUM is None, reason="no Chromium")
 async def test_a_browser_runs_no_script_of_a_report(tmp_path):
     page = b"<!doctype html><body>calm<script>document.body.append('has ' + 'run')</script>"
     (tmp_path / "sent.html").write_bytes(page)
     await Hub(MODEL | {"report.html": page}).fetch(tmp_path)
-    sent, stored = (seen((tmp_path / name).as_uri(), str(tmp_path / "p")) for name in ("sent.html", "report.html"))
+    sent, stored = await asyncio.to_thread(seen, tmp_path / "sent.html", tmp_path / "report.html")
     assert "has run" in sent
     assert "calm" in stored
     assert "has run" not in stored
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(CHROMIUM is None, reason="no Chromium")
 async def test_a_report_leads_the_browser_to_no_other_page(tmp_path):
     (tmp_path / "other.html").write_text("elsewhere")
     await Hub(MODEL | {"report.html": b"<meta HTTP-equiv=refresh content='0; other.html'>calm"}).fetch(tmp_path)
-    assert "calm" in seen((tmp_path / "report.html").as_uri(), str(tmp_path / "p"))
+    (text,) = await asyncio.to_thread(seen, tmp_path / "report.html")
+    assert "calm" in text
