@@ -18,8 +18,10 @@ from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.approval.standing_limits import read_limits
 from fedjob_client._federation.jobs import SiteJobs
 from fedjob_client._federation.offer.catalogue import stated_offer
+from fedjob_client._policy.listed import check_listed
 from fedjob_client._policy.manifest import decisions
 from fedjob_client._tasks.transfer.aggregator import open_session
+from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import FederatedJobStatus
@@ -28,6 +30,7 @@ from fedjob_operator._build.requested_job import requested_job
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._runtime.process import utc_now
 from tests.support.parties import Member
+from tests.support.queries import Medians
 from tests.unit.client.federation.approval.hospital import SITES, an_analysis
 from tests.unit.client.federation.projects.site import PASS, ProjectSite, a_project
 from tests.unit.client.policy import strict_member
@@ -43,6 +46,7 @@ STUDY = {"formula": "ill ~ age + arm", "by": "arm", "subset": "weight <= 80"}
 TREES = {"label": "ill", "model": "trees"}
 LISTED = {"study": STUDY, "trees": TREES | {"parameters": {"depth": 3}, "rounds": 20}}
 UNLISTED = {"study": STUDY | {"subset": "weight < 80"}, "trees": TREES}
+OWN = "tests.support.queries:Medians"
 REASONS = ("", "the analysis is not listed, so the steward has to approve it")
 
 
@@ -190,6 +194,36 @@ async def test_at_a_member_outside_a_federation(tmp_path, arguments):
     refusal, survey = await answers(job.model_copy(update={"seed": 1}), analyses=[entry])
     assert '"job": {"seed": 1}' in refusal["detail"]
     assert "answers" not in survey
+
+
+def own_analysis(**parameters):
+    algorithm = {"name": OWN, "parameters": parameters, "traits": Medians.traits}
+    data = {"name": "patients"}
+    return an_analysis(sites=SITES[:2], model={"name": "none"}, data=data, strategy=OWN, algorithm=algorithm)
+
+
+def test_with_an_installed_algorithm_that_does_not_train(tmp_path):
+    site = Site(tmp_path, SITES[:2], approval="Policy", algorithms=[OWN])
+    site.announce(own_analysis(columns=["age"]), member_pass=PASS)
+    site.assert_sends_nothing()
+    site.show()
+    site.assert_sends_nothing()
+    site.edit(analyses=[{"name": "ages", "algorithm": OWN, "parameters": {"columns": ["age"]}}])
+    assert site.answer() == "Approved"
+    assert site.announce(own_analysis(columns=["weight"])).startswith("AwaitingApproval")
+
+
+def test_an_installed_algorithm_needs_an_entry_outside_a_federation(tmp_path):
+    def check(job, **policy):
+        check_listed(strict_member.Member(tmp_path, algorithms=[OWN], **policy).site, job.config)
+
+    with pytest.raises(RefusedError) as refusal:
+        check(own_analysis(columns=["age"]))
+    entry = yaml.safe_load(str(refusal.value).partition("analyses there: ")[2])
+    assert entry == {"name": "risk", "data": "patients", "algorithm": OWN, "parameters": {"columns": ["age"]}}
+    check(own_analysis(columns=["age"]), analyses=[entry])
+    with pytest.raises(RefusedError, match="weight"):
+        check(own_analysis(columns=["weight"]), analyses=[entry])
 
 
 def test_the_check_of_a_manifest_prints_the_entry_to_paste(tmp_path):

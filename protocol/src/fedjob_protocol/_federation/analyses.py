@@ -18,6 +18,7 @@ from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.project_derived import with_derived
 from fedjob_protocol._formula.tree import DerivedColumn, Node
 from fedjob_protocol._privacy.settings import Privacy
+from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._schemas.study_groups import named_groups
@@ -27,7 +28,7 @@ from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.wire import FreeForm, Identifier, Line, Message, Whole
+from fedjob_protocol.wire import FreeForm, Identifier, Line, Message, Whole, is_absent
 
 MAX_ANALYSES: Final = 500
 DEFAULT_ROUNDS: Final = 100
@@ -66,7 +67,7 @@ class Analysis:
     algorithm: str
     model: str = NO_MODEL
     parameters: Mapping[str, Any] = field(default_factory=dict)
-    """The model's."""
+    """The model's, or those of a user's algorithm."""
     study: StudyParameters | None = None
     table: Mapping[str, Any] = field(default_factory=dict)
     """``data.parameters``."""
@@ -76,14 +77,27 @@ class Analysis:
     other: Mapping[str, Any] = field(default_factory=dict)
     """All further settings that differ from their defaults."""
 
+    @property
+    def is_built_in(self) -> bool:
+        """False for a user's algorithm."""
+        return self.algorithm in TRAITS
+
+    @property
+    def grows(self) -> bool:
+        """True if further rounds may send further sums, as for trees."""
+        return not traits_of(self.algorithm, None).stops_itself
+
     def stated(self) -> dict[str, Any]:
         """Return the keys of an entry that lists it, apart from its name."""
         stated: dict[str, Any] = {"data": self.data}
         if self.study:
             stated |= _as_text(self.study.for_sites())
-        else:
+        elif self.is_built_in:
             stated |= {"model": self.model, "parameters": self.parameters}
-        stated |= {"rounds": self.rounds if _grows(self.algorithm) else None, "job": self.other}
+        else:
+            model = None if self.model == NO_MODEL else self.model
+            stated |= {"algorithm": self.algorithm, "parameters": self.parameters, "model": model}
+        stated |= {"rounds": self.rounds if self.grows else None, "job": self.other}
         stated = {name: value for name, value in stated.items() if value not in (None, {})} | dict(self.table)
         if self.privacy and (privacy := _changed(self.privacy, {"tls": True, "secure_aggregation": True})):
             stated["privacy"] = privacy
@@ -92,8 +106,7 @@ class Analysis:
 
 def is_analysis(job: ClientConfig) -> bool:
     """Return whether a job sends exact sums over rows, as studies, trees and Newton do, and trains no model."""
-    traits = TRAITS.get(job.site_algorithm.name)
-    return traits is not None and not traits.trains
+    return not job.traits.trains  # a site compares the traits of a user's algorithm with its class
 
 
 def analysis_in(job: ClientConfig | JobScope) -> Analysis:
@@ -103,14 +116,18 @@ def analysis_in(job: ClientConfig | JobScope) -> Analysis:
     other = _changed(config, left_out) | _changed(job, left_out)
     algorithm = config.site_algorithm
     study = StudyParameters.model_validate(algorithm.parameters) if algorithm.name == STUDY else None
+    parameters = config.model.parameters
+    if algorithm.name not in TRAITS:
+        other |= {"modelParameters": dict(parameters)} if parameters else {}
+        parameters = algorithm.parameters
     # The algorithm of trees gets a copy of the model's parameters.
-    if not study and algorithm.parameters and algorithm.parameters != config.model.parameters:
+    elif not study and algorithm.parameters and algorithm.parameters != parameters:
         other["algorithm"] = dict(algorithm.parameters)
     return Analysis(
         data=config.data.name,
         algorithm=algorithm.name,
         model=config.model.name,
-        parameters=config.model.parameters,
+        parameters=parameters,
         study=study,
         table=config.data.parameters,
         privacy=config.privacy,
@@ -130,10 +147,12 @@ class ListedAnalysis(Message):
     """The table. Default: the project's, or the policy's only one."""
     model: Identifier | None = None
     """With `formula`, the kind of regression. With `label`: `trees`, or a regression that Newton fits."""
+    algorithm: Line | None = Field(default=None, exclude_if=is_absent)
+    """Outside a project: your own analysis, as `spec.strategy` names it."""
     parameters: FreeForm = Field(default={})
-    """With `label`: the model's parameters, such as `depth`."""
+    """With `label`: the model's parameters, such as `depth`. With `algorithm`: its parameters."""
     rounds: Annotated[int, Whole(1, 1_000_000)] | None = None
-    """In a federation: the most rounds of trees. Default 100."""
+    """In a federation: the most rounds of trees, or of an `algorithm`. Default 100."""
     privacy: Privacy | None = None
     """Only `columns` matters. A project needs it only for columns that it does not declare in the same way."""
     job: FreeForm = Field(default={})
@@ -151,11 +170,13 @@ class ListedAnalysis(Message):
         """Return the analysis, given a project's table, columns and derived columns; raise `ValueError`."""
         table = self.arguments
         shared: dict[str, Any] = {"data": self.data or data, "privacy": self.privacy, "other": self.job}
-        if "formula" not in table:
-            algorithm = self._algorithm_for_label()
+        if self.algorithm in TRAITS:
+            raise ValueError(f"{self.algorithm} is built in; remove algorithm, and state a formula or a model")
+        if self.algorithm or "formula" not in table:
+            algorithm = self.algorithm or self._algorithm_for_label()
             _validated(DATA_SETS[TABLE], table)
             rounds = self.rounds or DEFAULT_ROUNDS
-            model: dict[str, Any] = {"model": self.model, "parameters": self.parameters}
+            model: dict[str, Any] = {"model": self.model or NO_MODEL, "parameters": self.parameters}
             return Analysis(algorithm=algorithm, table=table, rounds=rounds, **model, **shared)
         if self.parameters or self.rounds:
             raise ValueError("a formula has neither parameters nor rounds; remove them")
@@ -198,10 +219,6 @@ def _distinct(entries: tuple[ListedAnalysis, ...]) -> tuple[ListedAnalysis, ...]
 ListedAnalyses: TypeAlias = Annotated[
     tuple[ListedAnalysis, ...], Field(max_length=MAX_ANALYSES), BeforeValidator(_as_entries), AfterValidator(_distinct)
 ]
-
-
-def _grows(algorithm: str) -> bool:
-    return not TRAITS[algorithm].stops_itself
 
 
 def _validated(schema: type[_Schema], settings: Mapping[str, Any]) -> _Schema:

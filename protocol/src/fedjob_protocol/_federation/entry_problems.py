@@ -19,7 +19,9 @@ def entry_problems(entry: ListedAnalysis, project: Proposal) -> Iterator[str]:
     if analysis.data != project.data:
         yield f"the project has only the data {project.data}; remove data"
     workloads = workloads_of(None, analysis.algorithm)
-    if not workloads:
+    if not analysis.is_built_in:
+        yield f"a project cannot run the algorithm {analysis.algorithm}; remove the entry, and run it as a single job"
+    elif not workloads:
         yield f"the model {analysis.model} cannot predict a label in a project; write a formula, or use trees"
     elif workloads[0] not in project.workloads:
         yield f"it needs the workload {workloads[0]}; add that to workloads"

@@ -16,7 +16,7 @@ from fedjob_protocol._federation.offered_values import has_words, spellings
 from fedjob_protocol._formula import functions
 from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._privacy.settings import DeclaredColumn
-from fedjob_protocol._registry.builtin import MODELS, TRAITS
+from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol._schemas.families import ORDINAL
 from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._schemas.study_selection import Selection
@@ -44,7 +44,7 @@ def covers(listed: Analysis, asked: Analysis, sample: Sample) -> bool:
     if listed.study and asked.study and not _covers_study(listed.study, asked.study, sample):
         return False
     has_more_rounds = (asked.rounds or 0) > (listed.rounds or asked.rounds or 0)
-    if has_more_rounds and not TRAITS[asked.algorithm].stops_itself:
+    if has_more_rounds and asked.grows:
         return False
     return _frame(listed, sample) == _frame(asked, sample)
 
@@ -110,7 +110,7 @@ def _conditions(subset: Node | None) -> list[str]:
 def _frame(analysis: Analysis, sample: Sample) -> str:
     """Return the canonical form of all but the study and the rounds."""
     parameters = analysis.parameters
-    if schema := MODELS.get(analysis.model):
+    if analysis.is_built_in and (schema := MODELS.get(analysis.model)):
         parameters = schema.model_validate(parameters).model_dump(mode="json")
     table = _table_form(analysis.table, sample)
     privacy = {}

@@ -157,7 +157,7 @@ def test_a_guess_at_a_source_is_answered_like_a_wrong_one(hiding):
 
     assert [*told("zebra_pct")] == [*told("finch_pct")]
     hiding.write(patients())
-    assert hiding.answer("ill ~ share").startswith("strict: the site's offer names share, whose column the file lacks")
+    assert hiding.answer("ill ~ share").startswith("data: the site's offer names share, whose column the file lacks")
 
 
 @pytest.mark.parametrize("entry", [{"offer": ["age", "ward", "ill"], "categorical": ["ward"]}, {}])

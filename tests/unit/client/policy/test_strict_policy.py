@@ -128,7 +128,7 @@ def test_a_withheld_column_does_not_exist_for_jobs(tmp_path, entry):
 def test_a_name_that_matches_nothing_refuses_every_job(tmp_path, rule):
     member = Member(tmp_path, entry={rule: ["unit"]}, trainers=["builtin:logistic"])
     (answer,) = {member.answer("ill ~ age"), member.answer(training(label="ill"))}
-    assert answer.startswith(f"strict: the site's {rule} names unit, ")
+    assert answer.startswith(f"data: the site's {rule} names unit, ")
 
 
 def test_an_offer_is_never_without_effect(tmp_path):

@@ -58,7 +58,7 @@ class StudyPolicy(WorkloadPolicy):
         if job.trainer is not None or job.model.name != "none":
             yield Objection("trainers: a study has the model none, and no trainer; correct the job")
         if job.privacy and job.privacy.differential:
-            yield Objection("strict: the sums of a study are exact; remove privacy.differential from the job")
+            yield Objection("privacy: the sums of a study are exact; remove privacy.differential from the job")
         for name, fit in _fits(study):
             if model := _stated_model(fit):
                 yield from _in_model(name, rules.model_objections(terms.trainers, model))
@@ -146,7 +146,7 @@ def _read_study(job: ClientConfig) -> StudyParameters | Objection:
     """Return the study that a server has sent, without parsing any text, or the objection to it."""
     parameters = job.site_algorithm.parameters
     if _has_text(parameters):
-        return Objection("strict: a site takes a formula or subset only as a tree; start the job with fedjob")
+        return Objection("formula: a site takes a formula or subset only as a tree; start the job with fedjob")
     try:
         return StudyParameters.model_validate(parameters)
     except ValidationError as error:

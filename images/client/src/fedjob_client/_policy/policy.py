@@ -253,8 +253,8 @@ class SitePolicy(Message):
     """In a federation: ``Ask``, the default, lets a person approve each job. ``Policy`` leaves that to the policy,
     except for analyses that it does not list."""
     analyses: ListedAnalyses = Field(default=(), exclude_if=lambda analyses: not analyses)
-    """The studies, trees and fits by Newton that need no person outside a project. Each has a ``name`` and the
-    arguments of ``fit``. ``fedjob-client check`` prints the entry for a manifest."""
+    """The studies, trees, fits by Newton and installed analyses that need no person outside a project. Each has a
+    ``name`` and the arguments of ``fit``. ``fedjob-client check`` prints the entry for a manifest."""
     trust_researchers: StrictBool = Field(default=False, exclude_if=is_absent)
     """Run analyses that no list has, without asking a person. Researchers can then read single patients."""
     code: Literal["Never", "Ask"] = "Never"

@@ -119,7 +119,7 @@ class _ExampleGuard(TableGuard):
         All jobs then use the same examples. If two differed by a few, a subtraction would show these.
         """
         if set_by_job := sorted(offer.chosen - {"classes"}):
-            raise RefusedError(f"strict: only the site's policy may set {set_by_job[0]} of {terms.data}; remove it")
+            raise RefusedError(f"data: only the site's policy may set {set_by_job[0]} of {terms.data}; remove it")
         if not offer.demands_group:
             return
         for key, ids in self.source.site.train.table.identifiers.items():  # there are none with ``group``

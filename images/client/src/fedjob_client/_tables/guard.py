@@ -115,7 +115,7 @@ class TableGuard:
         table = site.train.table
         if table.rows != self._whole_file.rows:
             remedy = "leave the file as it is while a job runs, or set header in the site's policy"
-            raise RefusedError(f"strict: two readings of the site's file give different rows; {remedy}")
+            raise RefusedError(f"data: two readings of the site's file give different rows; {remedy}")
         columns = [column_of(table, key, "that the model needs") for key in sorted(input_keys)]
         file = replace(self._whole_file, summed=summed_columns(site, columns))
         if self.source.clearance and not len(site.train.numbers):  # in a project, a site may add only zeros

@@ -1,6 +1,6 @@
 """Build a study's model from one site's own rows and levels, and find the small groups that its sums would show.
 
-A strict site does this before it has sent anything, so the levels of other sites are not known yet. A *factor* is a
+A site does this before it has sent anything, so the levels of other sites are not known yet. A *factor* is a
 variable with categories or with only two values. A *table* is a tuple of factors, such as (arm, sex), and its *cells*
 are the combinations of their values. A cell is small if it has fewer patients than ``statistics.minCell``.
 
@@ -131,8 +131,6 @@ class ModelColumns:
         others = distinct([formula.outcome, *formula.offsets, *strata, *self._arm])
         columns = [Column(), *self._columns, *self._main_effects(others), *self._coded(self._balanced)]
         return Design(tuple(dict.fromkeys(columns))).matrix(self.frame)
-
-
 
     @cached_property
     def _columns(self) -> tuple[Column, ...]:

@@ -1,4 +1,4 @@
-"""The rows on which a site with a strict policy tests the expressions of a study.
+"""The rows on which a site tests the expressions of a study.
 
 The rules for formulas compute each part of an expression on a `Sample`, and count the patients whom it sets apart.
 """

@@ -132,7 +132,7 @@ class StrictRules:
                 is_harmless = was_checked or self._allows_small_groups or _has_two_values(values)
                 if values.kind == "Date" or not is_harmless:
                     problem = f"the model has categories for column {key!r}, which has none at this site"
-                    raise RefusedError(f"strict: {problem}; list it in data.parameters.categorical")
+                    raise RefusedError(f"data: {problem}; list it in data.parameters.categorical")
 
     def _check_rows(self, rows: int, patients: Array | None) -> None:
         # A site that forbids small groups refuses zero rows too. Accepting none but refusing one would tell

@@ -86,7 +86,7 @@ def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> di
                 continue
             if wanted.offered is not None:
                 problem = f"the site's offer names {name_key(name)}, whose column the file lacks"
-                raise RefusedError(f"strict: {problem}; give the file's name for it as `from` in the site's policy")
+                raise RefusedError(f"data: {problem}; give the file's name for it as `from` in the site's policy")
             remedy = "give the file's name for it as `from`, or move the rule to the groups that have the column"
             raise DataError(f"has no column {source!r} for {where}; it has {shortened(keys, 20)}; {remedy}")
         if source != name_key(name) and source in wanted.ignored:

@@ -362,7 +362,7 @@ class RowHistory:
             cause = error.strerror if isinstance(error, OSError) else error
             remedy = "check its disk and permissions, or restore it"
             raise RefusedError(
-                f"strict: {FILE} in the site's state folder cannot be used: {cause}; {remedy}"
+                f"history: {FILE} in the site's state folder cannot be used: {cause}; {remedy}"
             ) from error
 
 
@@ -375,7 +375,7 @@ def _create_or_check_tables(database: sqlite3.Connection) -> None:
         database.execute("INSERT INTO secret VALUES (?)", (secrets.token_bytes(32),))
         database.execute(f"PRAGMA user_version = {FORMAT}")
     elif version != FORMAT:
-        raise RefusedError(f"strict: {FILE} in the site's state folder has the format {version}; upgrade the client")
+        raise RefusedError(f"history: {FILE} in the site's state folder has the format {version}; upgrade the client")
     for table in _ADDED_TABLES:
         database.execute(f"CREATE TABLE IF NOT EXISTS {table}")
 

@@ -68,12 +68,12 @@ class WholeFile:
         if terms.offered:
             if lacking:  # this message omits the name, since jobs may learn only those that are offered
                 problem = f"the site's ignore names a column that the file of {terms.data} lacks"
-                raise RefusedError(f"strict: {problem}; correct or remove it in the site's policy")
+                raise RefusedError(f"data: {problem}; correct or remove it in the site's policy")
             rule = "offer"
             lacking = frozenset(terms.offered) - set(self.keys)
         if lacking:
             problem = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
-            raise RefusedError(f"strict: {problem}; if the column has a new name, write that in the site's policy")
+            raise RefusedError(f"data: {problem}; if the column has a new name, write that in the site's policy")
 
     def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
         """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
