@@ -14,6 +14,7 @@ from fedjob._api.listed import requested_tables
 from fedjob._federation.draft import draft_for
 from fedjob._federation.project_draft import draft_in_project, draft_request
 from fedjob._manifest.reading import check_document
+from fedjob_client._command import SiteOptions
 from fedjob_client._federation.approval.desk import Desk
 from fedjob_client._federation.approval.standing_limits import read_limits
 from fedjob_client._federation.jobs import SiteJobs
@@ -224,6 +225,13 @@ def test_an_installed_algorithm_needs_an_entry_outside_a_federation(tmp_path):
     check(own_analysis(columns=["age"]), analyses=[entry])
     with pytest.raises(RefusedError, match="weight"):
         check(own_analysis(columns=["weight"]), analyses=[entry])
+
+
+@pytest.mark.parametrize("trusts", [False, True])
+def test_a_member_outside_a_federation_is_told_what_trust_means(tmp_path, caplog, trusts):
+    strict_member.Member(tmp_path, trustResearchers=trusts)
+    SiteOptions(file=tmp_path / "site.yaml").read()
+    assert ("researchers can read the values of single patients" in caplog.text) == trusts
 
 
 def test_the_check_of_a_manifest_prints_the_entry_to_paste(tmp_path):

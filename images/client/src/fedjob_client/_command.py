@@ -25,6 +25,7 @@ from fedjob_client._federation.options import named_path
 from fedjob_client._files.folders import enter_workspace
 from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
+from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.manifest import decisions
 from fedjob_client._policy.policy import NO_SITE, SitePolicy
@@ -108,6 +109,8 @@ class SiteOptions:
         check_record_rules(site)
         for problem in filter(None, map(entry_problem, site.trainers)):
             _log.warning("trainers: %s", problem)
+        if site.trust_researchers and MANDATE_VARIABLE not in os.environ:  # an agent says it on its screens
+            _log.warning("%s", TRUST_WARNING)
         return with_algorithms(site, self.algorithm)
 
 
