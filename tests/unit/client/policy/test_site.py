@@ -78,7 +78,10 @@ def test_limits_and_reports(policy):
 @pytest.mark.parametrize(
     ("text", "expected_message"),
     [
-        ("trainer: [builtin:mlp]", "trainer is not known; known: algorithms, approval, bases, code, data, .*trainers"),
+        (
+            "trainer: [builtin:mlp]",
+            "trainer is not known; known: algorithms, analyses, approval, bases, code, data, .*trainers",
+        ),
         ("limits: {maxModelBytes: 1 GB}", "limits.maxModelBytes: .* a size such as 64Mi"),
         ("trainers: [builtin:logistik]", "builtin:logistik is not known; available: .*logistic"),
         ("data: {patients: {name: csv, lable: hba1c}}", "data.patients: lable is not known"),

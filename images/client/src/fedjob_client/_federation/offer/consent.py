@@ -80,7 +80,7 @@ def _seen(offer: SiteOffer) -> Iterator[str]:
     if offer.trusts_researchers:
         yield f"analyses: {TRUST_WARNING}"
     else:
-        yield "analyses: studies, trees and Newton wait for a person, unless a project or the policy lists them"
+        yield "analyses: jobs that send exact sums, such as studies, wait for a person unless approved in advance"
     code = "runs after a person has approved it" if offer.accepts_code else "never runs"
     yield f"code from the coordinator: {code}"
     demand = "required" if offer.requires_secure_aggregation else "not required"
