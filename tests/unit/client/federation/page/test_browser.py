@@ -35,7 +35,7 @@ def test_markup_stays_text_while_the_steward_decides(site, url, tab):
     site.edit(trustResearchers=False)
     site.ask(site.study("ill ~ arm"))
     tab.follow("Overview")
-    tab.follow(NAME)
+    tab.follow("asks for a further analysis")
     site.ask(site.study("ill ~ age + arm"))
     assert "nothing was approved" in tab.press("Approve these analyses")
     assert "You have approved these analyses" in tab.press("Approve these analyses")

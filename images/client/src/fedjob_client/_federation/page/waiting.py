@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from fedjob_client._federation.approval.assessment import UNLISTED
 from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_protocol._federation.jobs import JobState, Verdict
@@ -66,7 +67,11 @@ def _of_job(entry: Mapping[str, Any]) -> Pending | None:
     headline = f"The job {entry['uid'][:8]} needs your approval"
     if entry.get("exception"):
         headline = f"{entry['researcher']} asks for an exception in the project {entry['project']}"
-    elif entry.get("researcher"):
-        headline = f"{entry['researcher']} asks for a further analysis in the project {entry['project']}"
-    detail = entry.get("exception") or entry.get("summary") or entry["name"]
+    elif entry.get("project") and entry["message"] == UNLISTED:  # the project's page has all of these together
+        project = entry["project"]
+        headline = f"{entry['researcher']} asks for a further analysis in the project {project}"
+        return Pending(
+            view="project", id=project, version=entry["analysis"], headline=headline, detail=entry["summary"]
+        )
+    detail = entry.get("exception") or entry["name"]
     return Pending(view="job", id=entry["uid"], version=entry["analysis"], headline=headline, detail=detail)
