@@ -107,7 +107,12 @@ async def test_slow_requests_neither_fill_the_memory_nor_stop_the_polls(outside,
     member = asyncio.create_task(
         Membership(
             SimpleNamespace(
-                transfer=server, settings=outside, pulse=None, boot_id="boot", describer=lambda _: lambda _: None
+                transfer=server,
+                settings=outside,
+                pulse=None,
+                joined=None,
+                boot_id="boot",
+                describer=lambda _: lambda _: None,
             ),
             slow,
         ).run()
@@ -135,7 +140,9 @@ async def test_a_client_that_its_server_forgot_asks_for_its_index_again(outside)
 
     server = SimpleNamespace(server_url="http://server", send_json=send_json)
     member = asyncio.create_task(
-        Membership(SimpleNamespace(transfer=server, settings=outside, pulse=None, boot_id="boot"), None).run()
+        Membership(
+            SimpleNamespace(transfer=server, settings=outside, pulse=None, joined=None, boot_id="boot"), None
+        ).run()
     )
     async with asyncio.timeout(20):
         assert [await asked.get() for _ in range(2)] == [None, 1]
@@ -164,7 +171,12 @@ async def test_at_a_hub_a_member_shows_its_pass_and_repeats_what_is_lost(outside
     async with RawTestServer(hub) as server, open_session(None) as session:
         transfer = Transfer(session, job_uid="none", roots=[str(server.make_url("/jobs/one"))])
         service = SimpleNamespace(
-            transfer=transfer, settings=outside, pulse=None, boot_id="b", describer=lambda _: lambda _: None
+            transfer=transfer,
+            settings=outside,
+            pulse=None,
+            joined=None,
+            boot_id="b",
+            describer=lambda _: lambda _: None,
         )
         async with background(Membership(service, Response("{}")).run(), "member"), asyncio.timeout(60):
             await delivered.wait()
@@ -182,7 +194,10 @@ async def test_the_end_of_a_job_at_a_hub_is_no_error(outside, monkeypatch, caplo
 
     server = SimpleNamespace(server_url="http://server", send_json=send_json, try_next_server=lambda: None)
     async with background(
-        Membership(SimpleNamespace(transfer=server, settings=outside, pulse=None, boot_id="b"), None).run(), "m"
+        Membership(
+            SimpleNamespace(transfer=server, settings=outside, pulse=None, joined=None, boot_id="b"), None
+        ).run(),
+        "m",
     ):
         await async_wait_until(lambda: "has ended" in caplog.text, "the refusal is logged")
     assert caplog.records[-1].levelname == level

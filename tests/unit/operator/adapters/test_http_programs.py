@@ -344,7 +344,7 @@ async def test_proxied_calls_carry_their_credential():
         programs.via = partial(through_api_server, peer.url, cache)
         await programs.perform(ReadState(pod=aggregator(cache.pods()[0].url)))
         [(line, headers, _)] = peer.requests
-        assert line.startswith("GET /api/v1/namespaces/lab/pods/mnist-client-3-0:")
+        assert line.startswith("GET /api/v1/namespaces/lab/pods/https:mnist-client-3-0:")
         assert line.endswith("/proxy/v1/state HTTP/1.1")
         assert headers["fedjob-token"] == credential("secret", "aggregator/0")
 

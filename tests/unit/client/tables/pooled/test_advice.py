@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from fedjob_client.errors import RefusedError
 from tests.unit.client.tables.pooled.sites import Sites, made_up
 
 
@@ -48,4 +49,5 @@ def test_no_advice_repeats_the_formula(tmp_path):
 
 @pytest.mark.parametrize("subset", ['sex == "Women"', '"femle" != sex', 'sex %in% c("male", "femle")'])
 def test_an_unknown_value_is_answered_with_the_declared_ones(sites, subset):
-    assert "'female', 'male'" in sites.refusal("ill ~ age", subset=subset)
+    with pytest.raises(RefusedError, match="'female', 'male'"):
+        sites.ask("ill ~ age", subset=subset)
