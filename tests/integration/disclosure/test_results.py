@@ -172,7 +172,7 @@ def test_a_subset_with_one_incomplete_row_is_counted_together_with_it(tmp_path):
 def test_patients_with_several_rows_need_clustered_errors_in_a_subset(tmp_path):
     table = pd.concat([patients(), patients().eval("marker = marker + pulse / 50")])
     project = LocalProject(tmp_path, table)
-    with pytest.raises(AlgorithmError, match="the errors have to be clustered; in a project, ask for that with robust"):
+    with pytest.raises(AlgorithmError, match="the errors have to be clustered; ask for that with robust=True in fit"):
         project.fit("marker ~ age", subset=WOMEN)
     regression = project.fit("marker ~ age", subset=WOMEN, robust=True).result.regression
     assert (regression.errors, regression.clusters) == ("Clustered", table.query(WOMEN).id.nunique())

@@ -84,9 +84,9 @@ def test_two_sites_join_as_documented(tmp_path: Path):
                     )
             assert run.finish() == 0, run.output
             assert f"clients join with: FEDJOB_REGISTRATION_TOKEN=… SERVER_URL=http://127.0.0.1:{port}" in run.output
-            for site in range(2):
+            for site, farewell in enumerate(["takes no further job", "waits for the server's next job"]):
                 text = (tmp_path / f"site-{site}" / "log").read_text
-                wait_until(lambda text=text: "this client waits for the server's next job" in text(), "the end")
+                wait_until(lambda text=text, farewell=farewell: farewell in text(), "the end")
                 assert "Traceback" not in text()
         finally:
             for process in started:

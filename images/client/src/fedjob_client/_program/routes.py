@@ -162,7 +162,9 @@ async def dismiss(request: Request) -> Response:
     else:
         _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
         is_started_by_agent = service.guard is not None  # in a federation, for this job alone
-        if service.is_outside and not is_started_by_agent:
+        if service.joined is not None and not service.joined.has_sessions:
+            _log.info("this site has no policy, and so takes no further job; you can stop it")
+        elif service.is_outside and not is_started_by_agent:
             _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
     response = await info(request)
     is_pod_or_local_process = service.settings.config is not None  # it got its job at its start

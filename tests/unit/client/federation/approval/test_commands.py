@@ -324,3 +324,14 @@ def test_approve_names_the_site_whose_sums_two_jobs_reveal(site):
     site.start()
     assert "Subtracting" not in approved(3, ("lab", *SITES))
     assert "The sites of 'job2' and of this job differ by west." in approved(4, (*SITES, "lab", "west"))
+
+
+def test_only_a_training_warns_that_the_number_of_rows_is_not_masked(site):
+    site.edit(require=demand())
+    site.list_keys(SITES)
+    site.announce(an_analysis(privacy=SECURE, job_uid="1", job_name="training"))
+    site.announce(a_study("ill ~ age", privacy=SECURE, job_uid="2", job_name="study"))
+    training, study = ("\n".join(site.review.approve(name)) for name in ("training", "study"))
+    assert "number of rows in use is not masked" in training
+    assert "number of rows in use" not in study
+    assert "Totals of two similar jobs can still reveal a patient." in study

@@ -91,3 +91,15 @@ def test_steps_of_time_are_conditions_and_a_lost_table_costs_only_the_counts(sit
         file.write("")
     assert "Your patients cannot be counted" in site.screen()
     assert 'age <= 31   in "grid 31"' in site.review.screen(NAME).sections[-1].lines[2]
+
+
+@pytest.mark.parametrize(
+    ("age", "is_shown"), [({"name": "age"}, False), ({"name": "age", "categories": ["30", "31"]}, True)]
+)
+def test_a_request_shows_its_declared_columns_only_if_they_add_to_the_project(site, age, is_shown):
+    site.accept(a_project(columns=COLUMNS))
+    privacy = SECURE | {"columns": [age, {"name": "ill"}]}
+    assert site.ask(site.study("ill ~ age", privacy=privacy)).startswith("AwaitingApproval")
+    (line,) = (line for line in site.screen().splitlines() if "for ada: " in line)
+    assert 'formula "ill ~ age"' in line
+    assert ('privacy {"columns"' in line) is is_shown

@@ -93,7 +93,8 @@ def _unsupported_clusters(view: View) -> Iterator[str]:
     remedy = "or select one row of each with a subset"
     is_pooled = view.clearance is not None and view.clearance.is_pooled
     if is_pooled:  # the sites have not judged any sums by patient
-        yield f"{problem}, so the errors have to be clustered; in a project, ask for that with robust"
+        ways = "robust=True in fit, or `robust: true` in an entry of the project's analyses"
+        yield f"{problem}, so the errors have to be clustered; ask for that with {ways}"
     elif view.formula.has_random_intercept:
         yield f"{problem}, but (1 | .site) has no clustered errors; use strata(.site), {remedy}"
     elif view.parameters.validation:

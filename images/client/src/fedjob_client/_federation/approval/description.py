@@ -21,6 +21,7 @@ from fedjob_protocol._policy.what_leaves import caveats, small_group_risks, what
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol.config import Device
 
 _RISK_OF_ALLOWANCE: Final = {
@@ -182,7 +183,9 @@ def _aggregation_risks(privacy: Privacy, policy: SitePolicy, mandate: Mandate) -
         return
     if mandate.project:  # its own screen has the risks
         return
-    yield "This site's number of rows in use is not masked. Totals of two similar jobs can still reveal a patient."
+    if not hides_rows(None, mandate.config.site_algorithm.name, privacy):
+        yield "This site's number of rows in use is not masked."
+    yield "Totals of two similar jobs can still reveal a patient."
     # The most specific rule applies: one with keys in the policy, one with this job's keys, or the general demand.
     rule = policy.require.secure_aggregation or mandate.rule or policy.require.federation_rule
     if rule is not None:

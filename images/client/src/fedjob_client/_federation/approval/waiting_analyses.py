@@ -16,6 +16,7 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.analyses import Analysis, analysis_in
 from fedjob_protocol._federation.jobs import Verdict
+from fedjob_protocol._federation.listing import covers
 from fedjob_protocol._privacy.secure_api import digest_of
 
 
@@ -75,7 +76,16 @@ def waiting_lines(waiting: list[Waiting]) -> Iterator[str]:
     for each in waiting:
         notice = each.record.notice
         heading = f"{literal(notice.name)} (id {notice.uid[:8]}), for {each.record.researcher}"
-        yield from analysis_lines(heading, each.analysis)
+        yield from analysis_lines(heading, _without_known_columns(each))
+
+
+def _without_known_columns(waiting: Waiting) -> Analysis:
+    """Leave out ``privacy.columns`` if it only repeats the project's columns, as in every draft."""
+    asked, project = waiting.analysis, waiting.mandate.project
+    if not asked.privacy or not project:
+        return asked
+    shorter = replace(asked, privacy=asked.privacy.model_copy(update={"columns": None}))
+    return shorter if covers(shorter, asked, project.document.sample) else asked
 
 
 def _explained(waiting: list[Waiting], policy: SitePolicy) -> Iterator[str]:
