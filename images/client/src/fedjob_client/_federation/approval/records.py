@@ -223,6 +223,12 @@ class JobStore:
         analysis, stored_digest = _parsed(content)
         return analysis if stored_digest == digest else None
 
+    def current_analysis(self, record: JobRecord) -> JobScope | None:
+        """Return the analysis that the hub has announced last, if it can be read. If not, the verdict says why."""
+        with suppress(RefusedError):
+            return self.analysis(record.notice.uid, record.notice.analysis)
+        return None
+
     def keep_analysis(self, record: JobRecord, content: bytes) -> None:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
         uid = record.notice.uid

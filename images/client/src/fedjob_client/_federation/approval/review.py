@@ -12,28 +12,22 @@ The name of a project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`
 import os
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
 from fedjob_client._federation.approval import standing_review
-from fedjob_client._federation.approval.assessment import AWAITS_HUB, UNLISTED, Assessment, assess, if_approved
-from fedjob_client._federation.approval.code_listing import code_sections
-from fedjob_client._federation.approval.code_review import review_lines
-from fedjob_client._federation.approval.comparison import kept_comparison
+from fedjob_client._federation.approval.assessment import if_approved
 from fedjob_client._federation.approval.description import (
-    changes,
     described,
-    exception_lines,
     runs_foreign_code,
     summary_of,
 )
+from fedjob_client._federation.approval.entries import JobEntries
+from fedjob_client._federation.approval.job_screen import JobScreens, title_of
 from fedjob_client._federation.approval.records import Approval, JobRecord, JobStore, Reading, confinement_of
-from fedjob_client._federation.approval.rosters import other_rosters
-from fedjob_client._federation.approval.standing import PREFIX, StandingApproval, StandingStore
+from fedjob_client._federation.approval.standing import PREFIX, StandingStore
 from fedjob_client._federation.approval.standing_limits import MEANING, Limits
-from fedjob_client._federation.approval.summary import summary_lines
-from fedjob_client._federation.approval.trial import findings
 from fedjob_client._federation.approval.waiting_analyses import (
     Waiting,
     digest_of_all,
@@ -42,27 +36,17 @@ from fedjob_client._federation.approval.waiting_analyses import (
     with_waiting,
 )
 from fedjob_client._federation.folder import AgentFolder, reporting_write_errors
-from fedjob_client._federation.members import LOG_FILE
 from fedjob_client._federation.person import checked_reason, user_name, whole_digest
 from fedjob_client._federation.projects.records import ProjectStore
 from fedjob_client._federation.projects.review import ProjectReview, lists_new_analyses
-from fedjob_client._federation.results import has_results
-from fedjob_client._federation.screen import Screen, Section, literal, section, section_lines
-from fedjob_client._federation.sent_outputs import outputs_of_job
-from fedjob_client._policy.audit import ROW_COUNT
+from fedjob_client._federation.screen import Screen, section, section_lines
 from fedjob_client._policy.job_columns import column_filter
-from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.member_refusal import remove_refusal
-from fedjob_client._policy.member_wait import read_wait
-from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._policy.project_history import ProjectHistory
-from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError
+from fedjob_client.errors import SettingsError
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
-from fedjob_protocol._federation.analyses import is_analysis
-from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.jobs import JobState, Verdict
+from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
 
 _LISTED_ID_LENGTH: Final = 8
@@ -75,6 +59,8 @@ class Review:
         self._folder = folder
         self._store = JobStore(folder)
         self._projects = ProjectReview(folder)
+        self._entries = JobEntries(self._store)
+        self._screens = JobScreens(self._store)
 
     def projects(self) -> tuple[list[dict[str, Any]], list[str]]:
         """Return an entry for each project, and the errors of those that cannot be read."""
@@ -99,17 +85,17 @@ class Review:
             raise SettingsError(f"this site has no project {quote(project)}; see `{self._folder.command('jobs')}`")
         entries = []
         for record in records:
-            entry = self._entry(record, policy)
+            entry = self._entries.entry(record, policy)
             is_waiting = entry["verdict"] in (Verdict.AWAITING_APPROVAL, Verdict.AWAITING_KEYS)
             if project is None and record.project in projects and not is_waiting:
                 continue
-            analysis = self._analysis(record)
+            analysis = self._store.current_analysis(record)
             entry |= {"summary": summary_of(analysis) if analysis else "", "at": record.notice.announced_at.isoformat()}
             if record.project:
-                entry |= self._request_fields(record)
-            if earlier_results := self._earlier_results(record):
+                entry |= self._entries.request_fields(record)
+            if earlier_results := self._entries.earlier_results(record):
                 entry["earlierResults"] = earlier_results
-            if comparison := self._comparison(record):
+            if comparison := self._entries.comparison(record):
                 entry["comparison"] = comparison
             entries.append(entry)
         return entries, problems
@@ -121,7 +107,7 @@ class Review:
 
     def entry(self, record: JobRecord) -> dict[str, Any]:
         """Return the state of one job, as in `jobs`."""
-        return self._entry(record, self._folder.policy())
+        return self._entries.entry(record, self._folder.policy())
 
     def project_named(self, typed: str) -> str | None:
         """Return the project that a person means; ``None`` if the text names a job."""
@@ -183,46 +169,10 @@ class Review:
         policy = self._folder.policy()
         with self._changing(job) as record:
             prospect = if_approved(self._store, record, policy, self._folder.trust())
-            facts = list(self._facts(record, policy))
-            sections = self._description(record, policy, prospect.mandate)
+            facts = list(self._screens.facts(record, policy))
+            sections = self._screens.description(record, policy, prospect.mandate)
             self._store.write(_as_shown(record, prospect.mandate))
-        obstacle = prospect.message if record.is_open and prospect.mandate is None else None
-        refusal = obstacle
-        if prospect.mandate and record.is_open and not prospect.mandate.project:  # a project's rules need all sites
-            trial, refusal = findings(policy, prospect.mandate, self._folder.state_dir)
-            sections += section("A trial on this site's rows (the trial itself sends nothing)", trial)
-        elif prospect.mandate and record.is_open and record.asks_exception:
-            sections = self._with_exception_facts(sections, policy, prospect.mandate)
-        current = assess(self._store, record, policy, self._folder.trust())
-        can_approve = record.is_open and prospect.mandate is not None and current != prospect
-        if current.verdict is Verdict.REFUSED:
-            refusal = refusal or current.message
-        sections += self._differences(record, prospect)
-        if current.verdict is Verdict.AWAITING_APPROVAL and current.mandate:
-            sections += standing_review.near_miss(self._store, record, current.mandate.analysis)
-        can_stand = standing_review.objection(self._folder, record, prospect, policy) is None
-        sections += section("What has left this site so far", self._sent(record))
-        if prospect.mandate and record.is_open and is_analysis(prospect.mandate.config):
-            sections[1:1] = self._conditions(policy, prospect.mandate)
-        if analysis := self._analysis(record):
-            sections += code_sections(self._store, record, analysis)
-        can_reject = record.is_open and record.rejection is None
-        standing = self._standing(record) if can_reject else None
-        summary = list(summary_lines(record, policy, prospect.mandate, refusal))
-        summary += [f'Before you decide, read "{part.title}" below.' for part in sections if part.needs_attention]
-        return Screen(
-            title=_title(record),
-            facts=facts,
-            summary=summary if record.is_open else [],
-            sections=sections,
-            digest=record.notice.analysis,
-            can_approve=can_approve,
-            can_reject=can_reject,
-            on_rejection=[f"Rejecting it also revokes the approval {PREFIX}{standing.id}."] if standing else [],
-            obstacle=obstacle,
-            next_steps=list(self._next_steps(record, current, can_approve=can_approve, can_stand=can_stand)),
-            can_stand=can_stand,
-        )
+        return self._screens.screen(record, policy, prospect, facts, sections)
 
     def approve(self, job: str, digest: str | None = None, researcher: str | None = None) -> list[str]:
         """Approve a job's current analysis or a project, and describe it; or only lift the bar on a ``researcher``."""
@@ -239,13 +189,15 @@ class Review:
             if prospect.mandate is None:
                 raise SettingsError(f"the job cannot be approved: {prospect.message}")
             self._check_seen(job.removeprefix("job/"), record, prospect.mandate, digest)
-            sections = self._description(record, policy, prospect.mandate) + self._differences(record, prospect)
+            sections = self._screens.description(record, policy, prospect.mandate) + self._screens.differences(
+                record, prospect
+            )
             self._store_approval(record, prospect.mandate)
         outlook = "The agent runs it once enough sites have approved."
         if prospect.message:
             outlook = f"It waits: {prospect.message}"
-        lines = [*(f"  {line}" for line in self._continuation(record)), *section_lines(sections)]
-        return [_title(record), *lines, "", f"You have approved this analysis: {notice.analysis}", outlook]
+        lines = [*(f"  {line}" for line in self._screens.continuation(record)), *section_lines(sections)]
+        return [title_of(record), *lines, "", f"You have approved this analysis: {notice.analysis}", outlook]
 
     def approve_standing(self, job: str, limits: Limits, digest: str | None = None) -> list[str]:
         """Approve a job and its repetitions, and describe it. The job may have ended, or have an approval already."""
@@ -261,7 +213,7 @@ class Review:
             if objection or (mandate := prospect.mandate) is None:
                 raise SettingsError(f"the job cannot get a standing approval: {objection}")
             self._check_seen(job.removeprefix("job/"), record, mandate, digest)
-            sections = self._description(record, policy, mandate) + self._differences(record, prospect)
+            sections = self._screens.description(record, policy, mandate) + self._screens.differences(record, prospect)
             standing, approved = standing_review.grant(self._store, record, mandate, limits)
             details = {"until": limits.until.isoformat(), "runsLeft": limits.runs}
             self._audit(record, Verdict.APPROVED, details, standing=standing.id, **_approved_fields(mandate))
@@ -271,10 +223,10 @@ class Review:
                 with reporting_write_errors(mandate.folder):
                     remove_refusal(mandate.folder)
         sections += section("What a standing approval means", MEANING)
-        lines = [*(f"  {line}" for line in self._continuation(record)), *section_lines(sections)]
+        lines = [*(f"  {line}" for line in self._screens.continuation(record)), *section_lines(sections)]
         outcome = f"You have approved this analysis for {limits.in_words()}: {record.notice.analysis}"
         revoking = f"To revoke that: {self._folder.command(f'reject {PREFIX}{standing.id}')}"
-        return [_title(record), *lines, "", outcome, revoking]
+        return [title_of(record), *lines, "", outcome, revoking]
 
     def reject(self, job: str, reason: str = "", researcher: str | None = None) -> list[str]:
         """Reject a job or a project, and withdraw all its approvals; or only bar a project's ``researcher``."""
@@ -287,7 +239,7 @@ class Review:
             return self._projects.reject(project, reason)
         reason = checked_reason(reason)
         with self._changing(job) as record:
-            standing = self._standing(record)
+            standing = standing_review.of_job(self._store, record)
             if not record.is_open:
                 ended = f"the job {record.notice.uid} has ended ({record.notice.state}), so there is nothing to reject"
                 step = f"; to stop its repetitions, revoke {PREFIX}{standing.id}" if standing else ""
@@ -300,7 +252,7 @@ class Review:
             except SettingsError as error:
                 raise SettingsError(f"the job is rejected, but {error}") from error
         lines = [
-            _title(record),
+            title_of(record),
             "You have rejected it. The coordinator learns that, with any reason, once the agent reaches the hub.",
         ]
         has_started = record.start is not None
@@ -391,206 +343,6 @@ class Review:
         fields |= {"project": record.project, "researcher": record.researcher}
         self._folder.audit("decision", job=notice.name, job_uid=notice.uid, analysis=decided, **fields)
 
-    def _analysis(self, record: JobRecord) -> JobScope | None:
-        with suppress(RefusedError):  # the verdict has the reason
-            return self._store.analysis(record.notice.uid, record.notice.analysis)
-        return None
-
-    def _standing(self, record: JobRecord) -> StandingApproval | None:
-        analysis = self._analysis(record)
-        return StandingStore(self._folder).matching(analysis, record.notice.uid) if analysis else None
-
-    def _request_fields(self, record: JobRecord) -> dict[str, Any]:
-        request = record.notice.request
-        return {
-            "project": record.project,
-            "researcher": record.researcher,
-            "exception": request.exception if request else None,
-        }
-
-    def _entry(self, record: JobRecord, policy: SitePolicy) -> dict[str, Any]:
-        notice = record.notice
-        results = self._store.results_folder(record)
-        assessment = assess(self._store, record, policy, self._folder.trust())
-        ended_unanswered = not record.is_open and assessment.verdict is Verdict.AWAITING_APPROVAL
-        folder_is_of_another_job = bool(record.clash)
-        has_own_results = not folder_is_of_another_job and has_results(notice, results)
-        joint_refusal = self._refusal(record)
-        entry: dict[str, Any] = {
-            "uid": notice.uid,
-            "name": notice.name,
-            "state": notice.state,
-            "verdict": Verdict.UNANSWERED if ended_unanswered else assessment.verdict,
-            "message": assessment.message or joint_refusal or notice.message,
-            "analysis": notice.analysis,
-            "results": str(results) if has_own_results else None,
-        }
-        if joint_refusal:
-            entry["isRefused"] = True
-        log = self._folder.job_folder(notice.uid) / LOG_FILE
-        if (notice.state is JobState.FAILED or assessment.verdict is Verdict.REFUSED) and log.exists():
-            entry["log"] = str(log)
-        if assessment.verdict is Verdict.AWAITING_APPROVAL and assessment.message in AWAITS_HUB:
-            entry["awaitsHub"] = True
-        may_have_pod = assessment.verdict is Verdict.APPROVED and notice.state is JobState.ACTIVE
-        if may_have_pod and (wait := read_wait(self._folder.job_folder(notice.uid))):
-            entry["waitsFor"] = wait.cause
-            entry["message"] = wait.in_words()
-        return entry
-
-    def _refusal(self, record: JobRecord) -> str | None:
-        """Return why a project's rules have refused a job, as this site has found it itself."""
-        if record.project and record.start and record.notice.state is JobState.FAILED:
-            with suppress(RefusedError):  # the project's verdict names the damaged file
-                history = ProjectHistory(self._folder.project_folder(record.project)).read()
-                return dict(history.causes).get(record.notice.analysis)
-        return None
-
-    def _last_refusal(self, subject: str) -> tuple[str, str] | None:
-        """Return the name and the refusal of the last refused job whose request had this subject."""
-        records, _ = self._store.all()
-        for record in reversed(records):
-            request = record.notice.request
-            if request and request.subject == subject and (refusal := self._refusal(record)):
-                return record.notice.name, refusal
-        return None
-
-    def _earlier_results(self, record: JobRecord) -> list[str]:
-        return [str(self._folder.results_folder(record.notice, run)) for run in range(1, record.run)]
-
-    def _comparison(self, record: JobRecord) -> str | None:
-        """Say how the job's model compares with one that this site has trained alone, if it has."""
-        try:
-            comparison = kept_comparison(self._folder, record)
-        except DataError as error:  # one damaged file must not hide the jobs
-            return str(error)
-        if comparison is None:
-            return None
-        command = self._folder.command(f"compare {record.notice.uid[:8]}")
-        return f"{comparison.summary}; see `{command}`"
-
-    def _facts(self, record: JobRecord, policy: SitePolicy) -> Iterator[str]:
-        entry = self._entry(record, policy)
-        approval = record.approval
-        yield f"Federation: {self._folder.hub.federation}; this site: {self._folder.site}"
-        yield f"State: {entry['state']}; here: {entry['verdict']}"
-        if record.project:
-            yield f"Project: {literal(record.project)}; researcher: {record.researcher or 'none'}"
-        if entry["message"]:
-            yield f"Note: {entry['message']}"
-        if policy.trust_researchers and record.is_open:
-            yield f"Warning: {TRUST_WARNING}"
-        if record.project and not record.asks_exception and entry["message"] == UNLISTED:
-            yield "Once you approve it, the project's researchers can repeat it without asking you."
-            yield "On the project's screen, you can approve all its waiting analyses together."
-        if approval:
-            rule = "the project" if record.project else "the policy"
-            if approval.standing:
-                rule = PREFIX + approval.standing
-            approver = "a person" if approval.by_person else rule
-            yield f"Approved by {approver}: {approval.at:%Y-%m-%d %H:%M} UTC"
-        if "log" in entry:
-            yield f"Log of its client: {entry['log']}"
-        if entry["results"]:
-            yield f"Results: {entry['results']}"
-        if folders := self._earlier_results(record):
-            yield f"Results of earlier runs: {', '.join(folders)}"
-        if record.expired and record.is_open:
-            yield "This job has ended here before. A new run reads your rows as they are today."
-        if comparison := self._comparison(record):
-            yield f"Against training alone: {comparison}"
-        yield f"Digest of the analysis: {entry['analysis']}"
-        yield from self._continuation(record)
-
-    def _sent(self, record: JobRecord) -> Iterator[str]:
-        analysis = self._analysis(record)
-        uids = {record.notice.uid, analysis.config.job_uid} if analysis else {record.notice.uid}
-        outputs = outputs_of_job(self._folder.state_dir / "audit.jsonl", uids)
-        if set(outputs) - {ROW_COUNT}:  # only a study has more, and that alone would seem to be all
-            yield "Besides the summary of the columns and the state of the work, the audit log records:"
-            yield from (f"- {output}" for output in outputs)
-
-    def _continuation(self, record: JobRecord) -> Iterator[str]:
-        analysis = self._analysis(record)
-        if analysis and analysis.config.job_uid != record.notice.uid:
-            yield f"It continues the job {analysis.config.job_uid}."
-
-    def _description(self, record: JobRecord, policy: SitePolicy, mandate: Mandate | None) -> list[Section]:
-        analysis = self._analysis(record)
-        if analysis is None:
-            return []
-        sections = []
-        request = record.notice.request
-        if request and request.exception:
-            lines = exception_lines(request.researcher, request.exception, self._last_refusal(request.subject))
-            sections += section("It asks for an exception", lines, needs_attention=True)
-        sections += described(analysis, policy, mandate)
-        if mandate and analysis.code:
-            place = "in its pod" if mandate.pods else "on this computer"
-            sections += section(f"Code that would run {place}", review_lines(mandate), needs_attention=True)
-        if record.is_open:
-            rosters = other_rosters(self._store, record, analysis)
-            sections += section("What it reveals together with earlier jobs", rosters, needs_attention=True)
-        return sections
-
-    def _with_exception_facts(self, sections: list[Section], policy: SitePolicy, mandate: Mandate) -> list[Section]:
-        """Put the site's own groups before the list of outputs."""
-        prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_client._federation.approval.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
-
-        title = "What it would show of your patients"
-        try:
-            groups = exception_facts(policy, mandate)
-        except ClientError as error:
-            return [*sections, Section(title, [f"That cannot be computed: {error}"], needs_attention=True)]
-        facts = section(title, groups, needs_attention=True)
-        request, *others = sections
-        return [request, *facts, *others]
-
-    def _conditions(self, policy: SitePolicy, mandate: Mandate) -> list[Section]:
-        prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_client._federation.approval import conditions  # noqa: PLC0415 - imports NumPy
-
-        if project := mandate.project:
-            return conditions.of_project(self._store, policy, project.document, project.document)
-        return conditions.of_data(self._store, policy, mandate.config.data.name)
-
-    def _differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
-        """Return the section on what has changed since the job's last approval, if anything has."""
-        approval = record.approval  # of the current analysis
-        if approval is None:  # of an earlier analysis, or else from before the job's last end
-            approval = record.approvals[-1] if record.approvals else record.expired
-        if approval is None or not record.is_open:
-            return []
-        notice = record.notice
-        lines: list[str] = []
-        with suppress(RefusedError):
-            approved = self._store.analysis(notice.uid, approval.analysis)
-            current = self._store.analysis(notice.uid, notice.analysis)
-            if approved and current:
-                lines += changes(approved, current)
-        if prospect.mandate and prospect.mandate.columns != approval.columns:
-            before = ", ".join(approval.columns or ["all"])
-            after = ", ".join(prospect.mandate.columns or ["all"])
-            lines.append(f"offered columns: {before} -> {after} (the job gets new ones only with a new approval)")
-        return section("What differs from the approved analysis", lines, needs_attention=True)
-
-    def _next_steps(
-        self, record: JobRecord, current: Assessment, *, can_approve: bool, can_stand: bool
-    ) -> Iterator[str]:
-        if not record.is_open:
-            return
-        uid = record.notice.uid
-        if can_approve and current.verdict is Verdict.REFUSED:  # it cannot run, as when its file is absent
-            yield "The agent tries it again when you change the policy or the data."
-            yield f"To try it again as it is: {self._folder.command(f'approve {uid}')}"
-        elif can_approve:
-            yield f"To approve it: {self._folder.command(f'approve {uid}')}"
-            if can_stand:
-                yield f"To approve its repetitions too: {self._folder.command(f'approve {uid} --until DATE')}"
-        if record.rejection is None:
-            yield f"To reject it:  {self._folder.command(f'reject {uid}')}"
-
 
 def _approved_fields(mandate: Mandate) -> dict[str, Any]:
     """Return the fields of the audit log that say what a person has approved."""
@@ -613,7 +365,3 @@ def _as_shown(record: JobRecord, mandate: Mandate | None) -> JobRecord:
     if mandate:
         shown = shown.model_copy(update={"confinement": confinement_of(mandate)})
     return record.model_copy(update={"shown": shown})
-
-
-def _title(record: JobRecord) -> str:
-    return f"Job {record.notice.name!r}, with the id {record.notice.uid}"

@@ -106,6 +106,12 @@ def find(folder: AgentFolder, approval_id: str) -> StandingApproval:
     raise _unknown(folder, approval_id)
 
 
+def of_job(store: JobStore, record: JobRecord) -> StandingApproval | None:
+    """Return the standing approval that has a job's terms."""
+    analysis = store.current_analysis(record)
+    return StandingStore(store.folder).matching(analysis, record.notice.uid) if analysis else None
+
+
 def entry_of(approval: StandingApproval) -> dict[str, Any]:
     """Return an approval's entry in the list of jobs, with the fields that scripts expect of each entry."""
     if approval.has_expired(utc_now()):
