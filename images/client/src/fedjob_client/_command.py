@@ -27,7 +27,7 @@ from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
-from fedjob_client._policy.manifest import decisions
+from fedjob_client._policy.manifest import UnlistedError, decisions
 from fedjob_client._policy.policy import NO_SITE, SitePolicy
 from fedjob_client._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
 from fedjob_client._policy.proxies import proxies_for
@@ -202,10 +202,13 @@ def check(
             check_own_key(site, ledgers.folder())
         for group, group_policy, decision in decisions(site, manifest):
             problem = decision if isinstance(decision, ClientError) else None
-            if isinstance(decision, ClientConfig):
+            # The rows come first, so that nobody lists an analysis that they would refuse.
+            job = decision.allowed if isinstance(decision, UnlistedError) else decision
+            if isinstance(job, ClientConfig):
                 try:
-                    lines = disclosures(group_policy, decision, manifest, ledgers.folder)
-                    print(f"{group}: accepted", *lines, sep="\n  ")
+                    lines = disclosures(group_policy, job, manifest, ledgers.folder)
+                    if problem is None:
+                        print(f"{group}: accepted", *lines, sep="\n  ")
                 except ClientError as error:
                     problem = error
             if problem is not None:

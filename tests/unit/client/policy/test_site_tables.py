@@ -165,9 +165,9 @@ def test_check_shows_the_summary_with_the_parameters_of_job_and_group(offer, che
 def test_check_applies_the_limits_of_newton(offer, check):
     listed = f"{STATISTICS}\nanalyses: [{{name: main, model: logistic}}]"
     offer(TABLE % ", heldOut: 0")
-    assert "refused: analyses: " in check(spec="strategy: {name: Newton}")
-    offer(TABLE % ", heldOut: 0", listed)
     assert "refused: statistics.allowSmallGroups" in check(spec="strategy: {name: Newton}")
+    offer(TABLE % ", ignore: [ward]")
+    assert "refused: analyses: " in check(spec="strategy: {name: Newton}")
     offer(TABLE % ", ignore: [ward]", listed)
     assert "Newton's sums" in check(spec="strategy: {name: Newton}")
 

@@ -122,6 +122,14 @@ class _Manifest(_Part):
     spec: _Spec
 
 
+class UnlistedError(RefusedError):
+    """The policy would allow a job, but does not list its analysis."""
+
+    def __init__(self, message: str, allowed: ClientConfig) -> None:
+        super().__init__(message)
+        self.allowed = allowed
+
+
 def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolicy, ClientConfig | ClientError]]:
     """Check the job in a manifest: yield each group's name, its policy, and its client's configuration or the refusal.
 
@@ -147,10 +155,17 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolic
             policy = _placed(site, spec, group, wanted) if group.external.federation else site
             allowed = permitted(policy, wanted)
             if not group.external.federation:  # there, a person is asked
-                check_listed(policy, wanted)
+                _check_listed(policy, wanted, allowed)
             yield group.name, policy, allowed
         except ClientError as error:
             yield group.name, site, error
+
+
+def _check_listed(policy: SitePolicy, wanted: ClientConfig, allowed: ClientConfig) -> None:
+    try:
+        check_listed(policy, wanted)
+    except RefusedError as error:
+        raise UnlistedError(str(error), allowed) from None
 
 
 def _placed(site: SitePolicy, spec: _Spec, group: _Group, wanted: ClientConfig) -> SitePolicy:
