@@ -154,7 +154,7 @@ def _follow_from_sample(
 def _inputs(sample: Sample) -> Iterator[str]:
     """Yield the columns that a model can take as they are."""
     for key, column in sample.columns.items():
-        if column.kind not in UNUSABLE and (not has_words(column) or len(column.categories) > 1):
+        if column.kind not in UNUSABLE and (not has_words(column) or len(column.categories or ()) > 1):
             yield key
 
 

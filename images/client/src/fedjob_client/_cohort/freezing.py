@@ -24,7 +24,7 @@ from fedjob_client._datasets.reading.frozen import Cohort
 from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.table import Table
 from fedjob_client._tables.cells import gaps
-from fedjob_client._tables.strict import history
+from fedjob_client._tables.strict import studies
 from fedjob_client._tables.strict.row_sets import _mixed, recognising_columns
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Array
@@ -124,11 +124,11 @@ def _gaps(table: Table, key: str) -> Array:
 
 def _lists_in_history(state_dir: Path) -> list[list[str]]:
     """Return the lists of columns by which the site recognises the rows of its earlier jobs."""
-    file = state_dir / history.FILE
+    file = state_dir / studies.FILE
     if not file.exists():
         return []
     try:
-        with closing(sqlite3.connect(file, timeout=history.LOCK_SECONDS)) as database:
+        with closing(sqlite3.connect(file, timeout=studies.LOCK_SECONDS)) as database:
             ((version,),) = database.execute("PRAGMA user_version")
             if not version:  # no job has been stored
                 return []

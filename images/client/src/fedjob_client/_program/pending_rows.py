@@ -11,8 +11,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from fedjob_client._tables.pooled.one_site import OwnStudy
 from fedjob_client._tables.strict.history import RowHistory
+from fedjob_client._tables.strict.one_site import OwnStudy
 from fedjob_client._tables.strict.row_sets import RowSet
 from fedjob_client._tables.strict.whole_file import WholeFile
 

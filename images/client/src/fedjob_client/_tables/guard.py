@@ -23,7 +23,6 @@ from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.cells import as_category, column_of
 from fedjob_client._tables.limits import EncodedColumn, check_limits, check_parameters, objections
-from fedjob_client._tables.pooled.one_site import OwnStudy
 from fedjob_client._tables.preprocessing import inputs
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.reading.settings import table_settings
@@ -33,6 +32,7 @@ from fedjob_client._tables.source import TableSource
 from fedjob_client._tables.statistics import check_rows, usable
 from fedjob_client._tables.strict.examples import check_combinations
 from fedjob_client._tables.strict.history import RowHistory
+from fedjob_client._tables.strict.one_site import OwnStudy
 from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_client._tables.strict.used_rows import summed_columns, used_rows
 from fedjob_client._tables.strict.whole_file import WholeFile, read_whole

@@ -22,9 +22,9 @@ from typing_extensions import override
 from fedjob_client._datasets.offer import Offer, StrictTerms
 from fedjob_client._datasets.reading.table import Column
 from fedjob_client._tables.guard import TableGuard
-from fedjob_client._tables.pooled.one_site import judge_study
 from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client._tables.small_groups import small_groups
+from fedjob_client._tables.strict.one_site import judge_study
 from fedjob_client._tables.strict.row_sets import RowSet
 from fedjob_client._tables.strict.whole_file import WholeFile
 from fedjob_client.data.dataset import Dataset

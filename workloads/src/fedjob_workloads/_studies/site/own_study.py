@@ -19,9 +19,9 @@ from fedjob_client._datasets.reading.table import Table
 from fedjob_client._tables.pooled import refusals
 from fedjob_client._tables.pooled.judge import MAX_COLUMNS
 from fedjob_client._tables.pooled.ledger import Column, Ledger, Part, product, unique
-from fedjob_client._tables.pooled.one_site import OwnFit
 from fedjob_client._tables.pooled.submission import ColumnSource, Figure, Submission
 from fedjob_client._tables.reading.settings import column_keys
+from fedjob_client._tables.strict.one_site import OwnFit
 from fedjob_client._tables.strict.studies import StudyRecord
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError
@@ -43,7 +43,7 @@ from fedjob_workloads._studies.site.table import StudyTable, column_values, grou
 
 
 class SiteStudy:
-    """Implements `fedjob_client._tables.pooled.one_site.OwnStudy`."""
+    """Implements `fedjob_client._tables.strict.one_site.OwnStudy`."""
 
     def __init__(self, site: StudyTable, config: ClientConfig, offer: Offer) -> None:
         self._site = site

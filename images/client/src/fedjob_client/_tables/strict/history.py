@@ -37,7 +37,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import StrictTerms
-from fedjob_client._tables.pooled.one_site import OwnStudy, is_judged_by_ledger, judge_with_earlier
+from fedjob_client._tables.strict.one_site import OwnStudy, is_judged_by_ledger, judge_with_earlier
 from fedjob_client._tables.strict.row_sets import (
     ANALYSED,
     PATIENT,

@@ -102,5 +102,5 @@ def own_variables(columns: Mapping[str, Values], categorical: Collection[str]) -
     levels = {key: values.as_category(column(key)).levels for key, values in factors.items()}
     numbers = {key: values.data for key, values in columns.items() if kinds[key] is Kind.NUMBER}
     two_valued = frozenset(key for key, data in numbers.items() if is_binary(data[~np.isnan(data)]))
-    declared = Declared(columns, kinds, dict.fromkeys(columns, ()) | levels)
+    declared = Declared(columns, kinds, {key: levels.get(key, ()) for key in columns})
     return Variables(declared, frozenset(declared.levels), two_valued)
