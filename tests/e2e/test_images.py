@@ -172,6 +172,7 @@ def test_a_hub_and_an_agent_run_a_study_and_keep_their_keys_private(images, tabl
         site = stack.enter_context(container(*options, "-c", join, invitation, "--data=patients=/tables/south.parquet"))
         code = once_it_works(site, lambda: json.loads(inside(site, "fedjob-client", "keys", "-o", "json"))["code"])
         inside(site, "fedjob-client", "confirm", code, "--without-secure-aggregation")
+        inside(site, "fedjob-client", "set", "trustResearchers=true")
 
         job = example("job")
         del job["spec"]["privacy"]
