@@ -2,7 +2,7 @@
 
 A tab spends the pause between two reads in a request to `Audience.pause`, which returns at once when the run ends. A
 timer would not do: browsers hold back those of a hidden tab for up to a minute. The tab then reads the run a last time,
-and leaves. A run that nobody watches does not wait.
+and leaves. A run without an open page does not wait.
 """
 
 import time

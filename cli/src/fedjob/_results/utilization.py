@@ -75,7 +75,8 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
         return [("busy", share)]
     longest = use.waits[0]
     words, remedy = _CAUSES.get(longest.cause, (longest.cause, ""))  # a newer operator may know more causes
-    advice = "" if round(busy, 2) >= BUSY_ENOUGH else _special_remedy(job, longest.cause) or remedy
+    is_busy_enough = round(busy, 2) >= BUSY_ENOUGH  # as it is shown
+    advice = "" if is_busy_enough else _special_remedy(job, longest.cause) or remedy
     return [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
 
 

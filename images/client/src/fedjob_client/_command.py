@@ -202,7 +202,7 @@ def check(
             check_own_key(site, ledgers.folder())
         for group, group_policy, decision in decisions(site, manifest):
             problem = decision if isinstance(decision, ClientError) else None
-            # The rows come first, so that nobody lists an analysis that they would refuse.
+            # Check the rows first: listing an analysis is useless if they refuse it.
             job = decision.allowed if isinstance(decision, UnlistedError) else decision
             if isinstance(job, ClientConfig):
                 try:

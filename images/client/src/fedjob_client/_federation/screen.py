@@ -38,7 +38,7 @@ class Screen:
     summary: list[str] = field(default_factory=list)
     """Lines for those who read no further."""
     on_rejection: list[str] = field(default_factory=list)
-    """What else a rejection would do."""
+    """The side effects of a rejection."""
     can_stand: bool = False
     """True for a job that can get a standing approval."""
 

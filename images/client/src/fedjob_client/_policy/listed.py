@@ -1,4 +1,4 @@
-"""Hold analyses to the list in a site's policy. Outside a federation nobody can be asked, so the list is all."""
+"""Hold analyses to the list in a site's policy. Outside a federation, only that list can approve one."""
 
 from contextlib import suppress
 from typing import Final

@@ -13,7 +13,7 @@ from fedjob_operator._api.outdated_crds import OPENAPI_PATH, UPDATE_CRDS, crd_pr
 log = logging.getLogger(__name__)
 RETRY_SECONDS: Final = 5.0
 CHECK_SECONDS: Final = 300.0
-"""Interval at which a running operator checks that nobody has applied older CRDs."""
+"""Interval at which a running operator checks that its CRDs are still current."""
 
 
 @dataclass(eq=False)

@@ -106,7 +106,7 @@ def test_one_command_approves_the_waiting_analyses_that_were_shown(site, typed):
     ask(site, "ill ~ 1", "age < 31", exception="rare")
     headlines = [each.headline for each in pending_decisions(site.folder, [], site.review.jobs()[0])]
     assert f"ben asks for a further analysis in the project {NAME}" in headlines
-    assert "nobody has read the analyses" in typed("approve", NAME)
+    assert "its waiting analyses have not been shown yet" in typed("approve", NAME)
 
     screen = site.review.screen(NAME)
     asked, compared, *_ = ("\n".join(section.lines) for section in screen.sections)

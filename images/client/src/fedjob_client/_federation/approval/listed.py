@@ -60,7 +60,7 @@ _analyses: dict[str, Analysis] = {}
 
 
 def _ran_before_lists(store: JobStore, record: JobRecord, approval: Approval) -> bool:
-    """Return whether a release without lists has run a job. One that it has refused was seen by nobody."""
+    """Return whether a release without lists has run a job. A refused job does not count."""
     if approval.by_person or approval.standing or not approval.predates_lists or record.start is None:
         return False
     if record.notice.state is JobState.FAILED or read_refusal(store.folder.job_folder(record.notice.uid)):

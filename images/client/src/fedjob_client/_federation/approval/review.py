@@ -273,7 +273,7 @@ class Review:
         remedy = f"read them with `{self._folder.command(f'show project/{name}')}`"
         if not read:
             if waiting and digest is None:
-                raise SettingsError(f"{name} is approved, but nobody has read the analyses that wait in it; {remedy}")
+                raise SettingsError(f"{name} is approved, but its waiting analyses have not been shown yet; {remedy}")
             return self._projects.approve(name, digest)
         lines = [f"Project {name}", *(f"  {line}" for line in waiting_lines(read)), ""]
         lines += ["You have approved these analyses.", "The agent runs each once all sites have approved it."]

@@ -81,7 +81,8 @@ def waiting_lines(waiting: list[Waiting]) -> Iterator[str]:
 
 def _without_known_columns(waiting: Waiting) -> Analysis:
     """Leave out ``privacy.columns`` if it only repeats the project's columns, as in every draft."""
-    asked, project = waiting.analysis, waiting.mandate.project
+    asked = waiting.analysis
+    project = waiting.mandate.project
     if not asked.privacy or not project:
         return asked
     shorter = replace(asked, privacy=asked.privacy.model_copy(update={"columns": None}))

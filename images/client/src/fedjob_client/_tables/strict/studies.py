@@ -34,7 +34,7 @@ class StudyRecord(Answer):
     withheld: tuple[str, ...] = ()
     """The models and figures of which the site has sent nothing."""
     tells_event_times: bool = False
-    """True if exact times may leave anyway, so that periods and grids set nobody apart."""
+    """True if exact times may leave anyway, so that periods and grids reveal nothing more."""
     cohort: tuple[str, ...] = ()
     """In a project: the conditions by which its rows were taken from the file."""
 
