@@ -34,7 +34,7 @@ REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integra
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) $(PATIENT_SEARCH)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
-DISTRIBUTIONS := protocol workloads operator images/client images/aggregator cli
+DISTRIBUTIONS := protocol workloads operator images/client agent images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed

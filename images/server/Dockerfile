@@ -22,12 +22,13 @@ FROM packages AS programs
 COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
 COPY workloads workloads
+COPY agent agent
 COPY operator operator
 COPY images/client images/client
 COPY images/aggregator images/aggregator
 COPY cli cli
 RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels \
-      ./protocol ./workloads ./operator ./images/client ./images/aggregator ./cli \
+      ./protocol ./workloads ./agent ./operator ./images/client ./images/aggregator ./cli \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --no-index \
       --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \

@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 import torch
 import transformers
+from fedjob_agent._export import export_model
+from fedjob_agent._folder import AgentFolder
 
 import fedjob
-from fedjob_client._federation.export import export_model
-from fedjob_client._federation.folder import AgentFolder
 from fedjob_client._tables.example_table import ExampleTable
 from fedjob_client._training.final_model import keep_final_model
 from fedjob_client._training.model_files import read_model_file

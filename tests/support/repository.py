@@ -14,6 +14,7 @@ DISTRIBUTIONS = {
     "workloads": "fedjob_workloads",
     "operator": "fedjob_operator",
     "images/client": "fedjob_client",
+    "agent": "fedjob_agent",
     "images/aggregator": "fedjob_aggregator",
     "cli": "fedjob",
 }

@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 import numpy as np
 import pandas as pd
 import pytest
+from fedjob_agent._member.auditor import Auditor
 
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.terms import site_consents
-from fedjob_client._program.auditor import Auditor
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._formula.tree import column

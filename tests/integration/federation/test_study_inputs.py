@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from fedjob_agent._policy.early_audit_lines import inferred_outputs
 
 from fedjob_client._policy.audit import ROW_COUNT, Entry
-from fedjob_client._policy.early_audit_lines import inferred_outputs
 from tests.support.federations import Consortium, confirm
 
 pytestmark = pytest.mark.slow

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from unittest import mock
 
 import numpy as np
+from fedjob_agent._policy.policy_file import read_site
 
 import fedjob
 from fedjob_client._cohort import changes
@@ -18,7 +19,6 @@ from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import Mandate, ProjectMandate
 from fedjob_client._policy.policy import SecureRule
-from fedjob_client._policy.policy_file import read_site
 from fedjob_client._program.project.gate import ProjectGate
 from fedjob_client._program.service import load_job
 from fedjob_client._secure.job import site_identity

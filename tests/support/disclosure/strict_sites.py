@@ -9,11 +9,12 @@ from collections import defaultdict
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._policy.policy_file import read_site
+
 import fedjob
-from fedjob_client._checks.member import disclosures
 from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._policy.admission import permitted
-from fedjob_client._policy.policy_file import read_site
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client.errors import RefusedError

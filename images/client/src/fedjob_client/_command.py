@@ -15,24 +15,24 @@ from typing import Annotated, NoReturn
 
 from cyclopts import App, Parameter
 from cyclopts.types import Directory, ExistingFile
+from fedjob_agent import _commands as agent_commands
+from fedjob_agent._approval import commands as approval_commands
+from fedjob_agent._help import WITHOUT_COMMAND, group_by_task
+from fedjob_agent._member.mandated import with_mandate
+from fedjob_agent._offer import commands as offer_commands
+from fedjob_agent._options import named_path
+from fedjob_agent._policy.algorithms import with_algorithms
+from fedjob_agent._policy.listed import TRUST_WARNING
+from fedjob_agent._policy.manifest import UnlistedError, decisions
+from fedjob_agent._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
 from filelock import FileLock, Timeout
 
-from fedjob_client._federation import commands as agent_commands
-from fedjob_client._federation.approval import commands as approval_commands
-from fedjob_client._federation.help import WITHOUT_COMMAND, group_by_task
-from fedjob_client._federation.offer import commands as offer_commands
-from fedjob_client._federation.options import named_path
 from fedjob_client._files.folders import enter_workspace
-from fedjob_client._policy.algorithms import with_algorithms
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
-from fedjob_client._policy.listed import TRUST_WARNING
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
-from fedjob_client._policy.manifest import UnlistedError, decisions
 from fedjob_client._policy.policy import NO_SITE, SitePolicy
-from fedjob_client._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
-from fedjob_client._program.mandated import with_mandate
 from fedjob_client._tables.without_pandas import hide_pandas
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.errors import (
@@ -188,8 +188,9 @@ def check(
     check.
     """
     prepare_environment(os.environ)
-    from fedjob_client._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
-    from fedjob_client._federation.approval.trial import policy_to_check  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._approval.trial import policy_to_check  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
+
     from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
 
     escape_unencodable_output()
@@ -244,7 +245,7 @@ def create_ledger(
         policy: The policy of the site.
         ledgers: The place of the ledger.
     """
-    from fedjob_client._checks.ledgers import created  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._checks.ledgers import created  # noqa: PLC0415 - not needed to start
 
     escape_unencodable_output()
     try:
@@ -256,7 +257,7 @@ def create_ledger(
 @ledger.command(name="show")
 def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions = LedgerOptions()) -> None:
     """Show each dataset's spent budget, by job. Exit code 1 means that a ledger cannot be used."""
-    from fedjob_client._checks.ledgers import shown  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._checks.ledgers import shown  # noqa: PLC0415 - not needed to start
 
     escape_unencodable_output()
     try:
@@ -296,7 +297,7 @@ group_by_task(main)
 
 def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:
     """Return the policy of the options; without any, that of the folder's agent, if it has one."""
-    from fedjob_client._federation.folder import AgentFolder  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
     state = where.state_dir or state_folder(os.environ, where.port)
     has_no_options = options == SiteOptions()

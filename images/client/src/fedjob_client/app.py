@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 import aiohttp
+from fedjob_agent._member.registration import Membership
 from starlette.datastructures import Headers
 
 from fedjob_client._lifecycle.loaded import Loaded
@@ -21,7 +22,6 @@ from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.lab import Lab
 from fedjob_client._program.probe_routes import probe_router
 from fedjob_client._program.pulse import Pulse
-from fedjob_client._program.registration import Membership
 from fedjob_client._program.routes import job_router
 from fedjob_client._program.service import Service
 from fedjob_client._program.simple_routes import simple_router

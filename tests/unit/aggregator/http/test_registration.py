@@ -5,12 +5,12 @@ import json
 import stat
 
 import pytest
+from fedjob_agent._member.registration import MAX_POLL_BYTES
 
 from fedjob_aggregator import _command
 from fedjob_aggregator._command import _groups
 from fedjob_aggregator._members.groups import open_group
 from fedjob_aggregator._members.registry import REGISTERED_FILE
-from fedjob_client._program.registration import MAX_POLL_BYTES
 from fedjob_client._tasks.transfer.aggregator import Transfer, open_session
 from fedjob_protocol._messages.party_api import RosterTask
 from fedjob_protocol._messages.registration import EXTERNAL_GROUPS_VARIABLE, MAX_REQUEST_CHARACTERS, PollAnswer

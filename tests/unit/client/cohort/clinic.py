@@ -5,10 +5,10 @@ from datetime import date
 
 import numpy as np
 import pandas as pd
+from fedjob_agent._policy.policy_file import read_rules
 
 from fedjob_client._cohort import changes
 from fedjob_client._datasets.reading.frozen import load_cohort
-from fedjob_client._policy.policy_file import read_rules
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.projects import Project

@@ -1,7 +1,7 @@
 import pytest
+from fedjob_agent._offer import profiles, profiling
 
 from fedjob_client._cohort import changes, program
-from fedjob_client._federation.offer import profiles, profiling
 
 
 @pytest.fixture(autouse=True)

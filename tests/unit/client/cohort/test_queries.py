@@ -8,6 +8,13 @@ from pathlib import Path
 import numpy as np
 import pytest
 import yaml
+from fedjob_agent._offer import catalogue
+from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.changes import read_change
+from fedjob_agent._offer.commands import _named_paths
+from fedjob_agent._offer.draft import absolute, draft_policy
+from fedjob_agent._offer.snapshot import take_snapshot
+from fedjob_agent._options import named_path
 
 import fedjob
 from fedjob_client._cohort import changes, source
@@ -18,13 +25,6 @@ from fedjob_client._datasets.downloads import local_table
 from fedjob_client._datasets.reading.frozen import CohortOrigin, store_cohort
 from fedjob_client._datasets.reading.options import FileFormat, Wanted
 from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._federation.offer import catalogue
-from fedjob_client._federation.offer.catalogue import site_offer
-from fedjob_client._federation.offer.changes import read_change
-from fedjob_client._federation.offer.commands import _named_paths
-from fedjob_client._federation.offer.draft import absolute, draft_policy
-from fedjob_client._federation.offer.snapshot import take_snapshot
-from fedjob_client._federation.options import named_path
 from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError
 from fedjob_protocol._runtime.options import program
 from tests.unit.client.cohort.clinic import COLUMNS, LATER, Clinic, patients

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from fedjob_agent._policy.policy_file import check_record_rules
 
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.ledger import FOLDER, data_ledger
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SiteData
-from fedjob_client._policy.policy_file import check_record_rules
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.evaluations import evaluation_of
 from fedjob_client._tasks.training import initial_for

@@ -10,10 +10,11 @@ from contextlib import asynccontextmanager, chdir
 from dataclasses import dataclass, field
 from unittest import mock
 
+from fedjob_agent._member import pod_loading
+from fedjob_agent._pods.launcher import Ending
+
 from fedjob_client._pods import link
-from fedjob_client._pods.launcher import Ending
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
-from fedjob_client._program import pod_loading
 from fedjob_protocol._user_code.archive import digest_of, pack
 from tests.support.waiting import async_wait_until
 from tests.unit.client.federation.approval.hospital import Hospital, an_analysis

@@ -1,10 +1,10 @@
 """A member loads only the bases that its policy lists."""
 
 import pytest
+from fedjob_agent._member.auditor import asked_subject
 
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE
-from fedjob_client._program.auditor import asked_subject
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
 from tests.unit.client.policy.example_member import BASE, COMMIT, DIGEST, ExampleMember, tuning

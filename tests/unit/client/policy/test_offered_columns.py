@@ -4,9 +4,9 @@ import re
 
 import numpy as np
 import pytest
+from fedjob_agent._policy.policy_file import read_site
 
 from fedjob_client._policy.columns import narrowed
-from fedjob_client._policy.policy_file import read_site
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._survey.pooling import own_preparation
 from fedjob_protocol._tables.summary import Kind, Question

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import numpy as np
 import pytest
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._member.pending_rows import PendingRows
 
-from fedjob_client._checks.member import disclosures
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._program.pending_rows import PendingRows
 from fedjob_client._tables.strict.studies import FILE
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings

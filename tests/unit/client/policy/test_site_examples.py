@@ -1,10 +1,10 @@
 """A site decides how its pictures and texts are read, and a job cannot single out any of them."""
 
 import pytest
+from fedjob_agent._member.auditor import _accepted_subject
 
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteData
-from fedjob_client._program.auditor import _accepted_subject
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._tables.summary import Question
 from tests.unit.client.policy.example_member import (

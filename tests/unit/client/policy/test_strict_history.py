@@ -6,8 +6,8 @@ from contextlib import closing
 
 import numpy as np
 import pytest
+from fedjob_agent._checks.member import disclosures
 
-from fedjob_client._checks.member import disclosures
 from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._datasets.reading.reader import load_libraries
 from fedjob_client._policy.admission import permitted

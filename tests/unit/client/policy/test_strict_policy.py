@@ -8,15 +8,15 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import yaml
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._member.auditor import Auditor
 
 from fedjob._engine.listening import algorithm_hints, join_command
-from fedjob_client._checks.member import disclosures
 from fedjob_client._command import SiteOptions
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client._policy.terms import allows_site_estimates
-from fedjob_client._program.auditor import Auditor
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -4,13 +4,13 @@ import logging
 from pathlib import Path
 
 import pytest
+from fedjob_agent._approval.description import _sent
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._member.auditor import Auditor
 
-from fedjob_client._checks.member import disclosures
 from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._command import LOGGER_OF_STATISTICS, _silence_statistics
-from fedjob_client._federation.approval.description import _sent
 from fedjob_client._policy.admission import permitted
-from fedjob_client._program.auditor import Auditor
 from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_protocol._federation.job_scope import JobScope

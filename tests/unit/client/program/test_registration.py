@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
+from fedjob_agent._member.registration import IDENTITY_FILE, Membership, call, kept_secret
 from pydantic import ValidationError
 from starlette.responses import Response
 
-from fedjob_client._program.registration import IDENTITY_FILE, Membership, call, kept_secret
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
 from fedjob_client.settings import Settings, state_folder
 from fedjob_protocol._codes.errors import ErrorCode
@@ -97,7 +97,7 @@ class Server:
 
 
 async def test_slow_requests_neither_fill_the_memory_nor_stop_the_polls(outside, monkeypatch):
-    monkeypatch.setattr("fedjob_client._program.registration.SHORTEST_POLL_SECONDS", 0.0)
+    monkeypatch.setattr("fedjob_agent._member.registration.SHORTEST_POLL_SECONDS", 0.0)
     server, begun, may_end = Server(), [], asyncio.Event()
 
     async def slow(scope, _receive, _send):

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from fedjob_agent._checks.member import disclosures
 
-from fedjob_client._checks.member import disclosures
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tables.trainer import TableTrainer

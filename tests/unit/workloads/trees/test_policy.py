@@ -1,12 +1,12 @@
 """A member grows trees only if its policy lists them, and its owner learns what that shows."""
 
 import pytest
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._offer.catalogue import stated_offer
+from fedjob_agent._offer.consent import described
+from fedjob_agent._offer.draft import draft_policy
 
-from fedjob_client._checks.member import disclosures
 from fedjob_client._checks.rehearsal import survey_here
-from fedjob_client._federation.offer.catalogue import stated_offer
-from fedjob_client._federation.offer.consent import described
-from fedjob_client._federation.offer.draft import draft_policy
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ArchitectureError, RefusedError

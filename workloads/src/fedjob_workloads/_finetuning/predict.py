@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import numpy as np
+from fedjob_agent._workload import Predictions, ReceivedModel, WorkloadPredict
 from typing_extensions import override
 
 from fedjob_client._datasets.media.examples import LazyExamples
-from fedjob_client._federation.workload import Predictions, ReceivedModel, WorkloadPredict
 from fedjob_client._policy.admission import permitted_model
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.offers import set_parameters

@@ -11,12 +11,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import ClassVar, Final
 
+from fedjob_agent._export import check_target_file
+from fedjob_agent._folder import AgentFolder
+from fedjob_agent._received import received_by_agent
+from fedjob_agent._workload import ModelWriter, WorkloadSiteExport
+
 from fedjob_client._datasets.downloads import local_data, local_table
 from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._federation.export import check_target_file
-from fedjob_client._federation.folder import AgentFolder
-from fedjob_client._federation.received import received_by_agent
-from fedjob_client._federation.workload import ModelWriter, WorkloadSiteExport
 from fedjob_client._policy.policy import query_of
 from fedjob_client._tables.preprocessing import wanted_by
 from fedjob_client._tables.site_table import table_settings

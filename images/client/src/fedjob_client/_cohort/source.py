@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 
 import numpy as np
+from fedjob_agent._policy.data_files import file_version
 
 from fedjob_client._cohort.orders import CohortSource
 from fedjob_client._datasets.cohort_state import PatientKeys
@@ -21,7 +22,6 @@ from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client._datasets.reading.reader import naming, read_table
 from fedjob_client._datasets.reading.recoding import recoded
 from fedjob_client._datasets.reading.table import Table
-from fedjob_client._policy.data_files import file_version
 from fedjob_client._tables.reading.settings import column_keys, table_settings
 from fedjob_client._tables.strict.row_sets import _mixed
 from fedjob_client._tables.strict.whole_file import read_whole

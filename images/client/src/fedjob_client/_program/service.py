@@ -18,22 +18,22 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import aiohttp
+from fedjob_agent._member.answers import described
+from fedjob_agent._member.auditor import Auditor
+from fedjob_agent._member.joined import JoinedJob
+from fedjob_agent._member.mandate_guard import MandateGuard
+from fedjob_agent._member.refusal_reporter import RefusalReporter
+from fedjob_agent._policy.listed import check_listed
 
 from fedjob_client._datasets.reading.reader import load_libraries
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.audit import Proof, TaskKind
 from fedjob_client._policy.job_policy import mandate_of
-from fedjob_client._policy.listed import check_listed
 from fedjob_client._policy.outgoing import Outgoing
-from fedjob_client._program.answers import described
-from fedjob_client._program.auditor import Auditor
 from fedjob_client._program.hosted import LoadedHost
-from fedjob_client._program.joined import JoinedJob
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._program.mandate_guard import MandateGuard
 from fedjob_client._program.pulse import Pulse
-from fedjob_client._program.refusal_reporter import RefusalReporter
 from fedjob_client._program.steps import Steps
 from fedjob_client._secure.handshake import Handshake
 from fedjob_client._secure.job import SecureJob, party_of
@@ -60,7 +60,7 @@ from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.wire import printable
 
 if TYPE_CHECKING:
-    from fedjob_client._pods.training_pod import TrainingPod
+    from fedjob_agent._pods.training_pod import TrainingPod
 
 _log = logging.getLogger(__name__)
 
@@ -313,8 +313,8 @@ class Service:
 
     def _load_in_pod(self, config: ClientConfig) -> Loaded:
         # Other clients start faster without these modules.
-        from fedjob_client._pods.work import pod_work  # noqa: PLC0415
-        from fedjob_client._program.pod_loading import load_in_pod, pod_of  # noqa: PLC0415
+        from fedjob_agent._member.pod_loading import load_in_pod, pod_of  # noqa: PLC0415
+        from fedjob_agent._pods.work import pod_work  # noqa: PLC0415
 
         self.pod = self.pod or pod_of(self.settings)
         self._pod_work = partial(pod_work, self.pod, self.settings.site, self.recorder)

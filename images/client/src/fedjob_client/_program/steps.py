@@ -13,10 +13,11 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 
+from fedjob_agent._member.mandate_guard import GuardedWork, MandateGuard
+
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.outgoing import training_in
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._program.mandate_guard import GuardedWork, MandateGuard
 from fedjob_client._secure.group_training import check_own_training
 from fedjob_client._secure.handshake import Handshake
 from fedjob_client._secure.masked_reply import MaskedReply

@@ -3,8 +3,9 @@
 import json
 from contextlib import asynccontextmanager
 
+from fedjob_agent._member.mandated import with_mandate
+
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
-from fedjob_client._program.mandated import with_mandate
 from fedjob_client._tasks.transfer.aggregator import open_session
 from fedjob_client.settings import Settings
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest

@@ -5,13 +5,13 @@ import sqlite3
 from contextlib import closing
 
 import pytest
+from fedjob_agent._approval.desk import Desk
+from fedjob_agent._approval.records import RECORD_FILE
+from fedjob_agent._jobs import SiteJobs
+from fedjob_agent._migration import migrate
+from fedjob_agent._received import received_by_agent
+from fedjob_agent._results import RECEIPT, fetch_results
 
-from fedjob_client._federation.approval.desk import Desk
-from fedjob_client._federation.approval.records import RECORD_FILE
-from fedjob_client._federation.jobs import SiteJobs
-from fedjob_client._federation.migration import migrate
-from fedjob_client._federation.received import received_by_agent
-from fedjob_client._federation.results import RECEIPT, fetch_results
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._tables.strict.studies import FILE as HISTORY_FILE
 from fedjob_client.errors import RefusedError

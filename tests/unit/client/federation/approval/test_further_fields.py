@@ -4,15 +4,15 @@ import json
 from pathlib import Path
 
 import pytest
+from fedjob_agent._approval.computation import computation_lines
+from fedjob_agent._member.auditor import Auditor, asked_subject
+from fedjob_agent._policy import manifest
 from pydantic import create_model
 
 from fedjob._manifest.reading import load_manifest
-from fedjob_client._federation.approval.computation import computation_lines
 from fedjob_client._lifecycle.loader import TrainerLoader, job_digest
-from fedjob_client._policy import manifest
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE
-from fedjob_client._program.auditor import Auditor, asked_subject
 from fedjob_client.settings import Settings
 from fedjob_operator._api.types import dump
 from fedjob_operator._build.config import client_config

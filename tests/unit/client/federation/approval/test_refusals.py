@@ -3,13 +3,13 @@
 from datetime import timedelta
 
 import pytest
+from fedjob_agent._approval.desk import Desk
+from fedjob_agent._jobs import SiteJobs
+from fedjob_agent._member.refusal_reporter import RefusalReporter
 
 from fedjob_client._command import SiteOptions
-from fedjob_client._federation.approval.desk import Desk
-from fedjob_client._federation.jobs import SiteJobs
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.outgoing import Outgoing
-from fedjob_client._program.refusal_reporter import RefusalReporter
 from fedjob_client.errors import GpuUnavailableError, SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from tests.unit.client.federation.approval.hospital import a_study, an_analysis
@@ -39,7 +39,7 @@ def relax_policy(site):
 
 
 def an_hour_later(monkeypatch):
-    monkeypatch.setattr("fedjob_client._federation.approval.assessment.utc_now", lambda: utc_now() + timedelta(hours=1))
+    monkeypatch.setattr("fedjob_agent._approval.assessment.utc_now", lambda: utc_now() + timedelta(hours=1))
 
 
 def reporter_of(site):

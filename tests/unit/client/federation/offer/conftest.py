@@ -1,6 +1,5 @@
 import pytest
-
-from fedjob_client._federation.offer import profiles, profiling
+from fedjob_agent._offer import profiles, profiling
 
 
 @pytest.fixture(autouse=True)

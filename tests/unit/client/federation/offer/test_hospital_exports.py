@@ -2,14 +2,14 @@
 
 import numpy as np
 import pytest
+from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.editing import _check_fit
+from fedjob_agent._offer.profiles import read_profiles
 
 from fedjob import Job
 from fedjob._manifest.proposals import with_proposals
 from fedjob._manifest.request import TablesRequest
 from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._federation.offer.catalogue import site_offer
-from fedjob_client._federation.offer.editing import _check_fit
-from fedjob_client._federation.offer.profiles import read_profiles
 from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client.errors import DataError
 from fedjob_protocol._survey.pooling import pool

@@ -3,12 +3,12 @@
 from datetime import UTC, date, datetime
 
 import pytest
+from fedjob_agent._approval import commands
+from fedjob_agent._projects import ending, review
+from fedjob_agent._projects.consent import changes
+from fedjob_agent._projects.desk import ProjectDesk
 
 from fedjob_client._datasets.cohort_state import COHORT_FILE
-from fedjob_client._federation.approval import commands
-from fedjob_client._federation.projects import ending, review
-from fedjob_client._federation.projects.consent import changes
-from fedjob_client._federation.projects.desk import ProjectDesk
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import SettingsError
 from tests.unit.client.federation.approval.hospital import COLUMNS, SECURE, SITES, an_analysis

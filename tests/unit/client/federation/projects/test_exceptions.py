@@ -1,9 +1,8 @@
 """The screen of an exception has the site's own groups. Ages are 30 to 69, four times each."""
 
 import pytest
-
-from fedjob_client._federation.approval.records import JobStore
-from fedjob_client._federation.page.screens import job_screen
+from fedjob_agent._approval.records import JobStore
+from fedjob_agent._page.screens import job_screen
 
 
 @pytest.mark.costly

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import numpy as np
 import pandas as pd
+from fedjob_agent._member.mandated import with_mandate
+from fedjob_agent._policy.policy_file import read_site
 
 from fedjob_client._cohort import changes
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate, ProjectMandate
 from fedjob_client._policy.policy import SecureRule
-from fedjob_client._policy.policy_file import read_site
 from fedjob_client._policy.project_history import ProjectHistory
-from fedjob_client._program.mandated import with_mandate
 from fedjob_client._secure.job import site_identity
 from fedjob_client.settings import Settings
 from fedjob_operator._api.resolve import layout

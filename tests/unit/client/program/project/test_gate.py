@@ -4,9 +4,9 @@ import json
 import re
 
 import pytest
+from fedjob_agent._member.answers import described
 
 from fedjob_client._cohort import changes
-from fedjob_client._program.answers import described
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS

@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from unittest import mock
 
 import pytest
+from fedjob_agent._member.registration import call
 
-from fedjob_client._program.registration import call
 from fedjob_client._program.routes import job_router
 from fedjob_client._program.service import Service, load_job
 from fedjob_client._tasks.metrics import MetricsRecorder

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import cast
 
-from fedjob_client._checks.member import example_lines, surveyed_examples
+from fedjob_agent._checks.member import example_lines, surveyed_examples
+
 from fedjob_client._differential.support import check_settings
 from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy

@@ -1,0 +1,27 @@
+"""Find how a stored job's model compares with the one that the site has trained alone.
+
+Under secure aggregation, that comparison stays in the site's state folder. ``fedjob-client jobs`` and ``show`` print
+its summary, and ``compare`` the whole.
+"""
+
+from contextlib import suppress
+
+from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._folder import AgentFolder
+
+from fedjob_client._baseline.kept import latest_of
+from fedjob_client._baseline.reading import Comparison
+from fedjob_client.errors import RefusedError
+
+
+def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
+    """Return the comparison of a job, if the site has kept one."""
+    analysis = None  # the job's settings, as the hub has sent them
+    with suppress(RefusedError):  # this version cannot read them, and so has not run the job
+        analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)
+    claims_files_of_another_job = bool(record.clash)
+    if claims_files_of_another_job or analysis is None or not analysis.config.keeps_comparison:
+        return None
+    # A job that continues an earlier one has that job's id in its configuration, and not the id in the notice.
+    rounds = latest_of(folder.state_dir, analysis.config.job_uid)
+    return Comparison.of(rounds.read()) if rounds else None

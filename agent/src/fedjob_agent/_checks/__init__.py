@@ -1,0 +1,1 @@
+"""The work of ``fedjob-client check`` and ``ledger``, which need no connection."""

@@ -1,0 +1,197 @@
+"""Hold a job of a federation to its mandate.
+
+The member shows this guard everything that the server sends before it works on it: the job, each task, each model, and
+each roster. The guard refuses whatever differs from the approved analysis. The site's policy applies as well.
+"""
+
+import logging
+import os
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
+from fedjob_agent._member.pending_rows import PendingRows
+from fedjob_agent._member.refusal_reporter import JobInUseError
+from fedjob_agent._member.task_history import TaskHistory
+from filelock import FileLock, Timeout
+from typing_extensions import override
+
+from fedjob_client._files.folders import enter_workspace
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.job_code import code_files, write_files
+from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._program.project.gate import ProjectGate
+from fedjob_client._tasks.work import Respondent, Work
+from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.wrappers import table_of
+from fedjob_client.errors import RefusedError
+from fedjob_client.trainer import Trainer
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._messages.party_api import RosterTask
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._privacy.settings import secure_aggregation
+from fedjob_protocol._steps.api import StepTask
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol.algorithms import Query
+from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import printable
+
+MAX_PROBLEM: Final = 600
+"""The most characters of a difference that a refusal quotes."""
+
+_log = logging.getLogger(__name__)
+
+
+class MandateGuard:
+    """Sees the job, and every task, model and roster, before the member works on it."""
+
+    def __init__(self, mandate: Mandate, state_dir: Path) -> None:
+        self._mandate = mandate
+        self._task_history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
+        # A member unmasks only one secure sum in each round, since the difference of two could show a site. Two
+        # members with one job id would each keep their own record of that, so this lock admits only one.
+        self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)
+        self.pending_rows = PendingRows()
+        """The job's rows. They enter the site's history of used rows only with the first task."""
+        self.gate = ProjectGate(mandate, state_dir) if mandate.project else None
+        """In a project: holds back all sums until the sites have accepted the analysis."""
+        self._code_folder: str | None = None
+        self._last_refusal: str | None = None
+
+    def permitted(self, site: SitePolicy, asked: ClientConfig) -> ClientConfig:
+        """Check a job against mandate and policy, and then unpack its code; raise `ClientError`."""
+        _refuse(setting_problems(self._mandate.config, asked))
+        if secure_aggregation(asked.privacy) and site.require.secure_aggregation is None:
+            raise RefusedError("secureAggregation: the site has not confirmed the keys; run fedjob-client confirm")
+        config = permitted(site, asked)
+        try:
+            self._lock.acquire(blocking=False)
+        except Timeout:
+            raise JobInUseError(
+                f"approval: another job runs here with the id {asked.job_uid}; end that first"
+            ) from None
+        except OSError as error:
+            raise RefusedError(_unusable(error)) from error
+        if self._mandate.pods is not None:  # the code is unpacked only in the training pod
+            return config
+        digest = self._mandate.analysis.code
+        if digest and self._code_folder is None:
+            folder = self._mandate.folder / "running"
+            write_files(code_files(self._mandate.folder, digest), folder)
+            os.chdir(folder)  # as in a pod, the code finds its other files there
+            self._code_folder = str(folder)
+        config = enter_workspace(config)  # a job that runs the site's own code has a workspace
+        return config.model_copy(update={"trainer_path": self._code_folder})
+
+    def watch(self, loaded: Loaded) -> None:
+        """Become the guard of a job that has been loaded."""
+        loaded.check_preparation = self.check_preparation
+        if self.gate:
+            self.gate.watch(loaded)
+
+    def close(self) -> None:
+        """Let another member take the job's id."""
+        self._lock.release(force=True)
+
+    def check_task(self, task: StepTask) -> None:
+        """Count a step; raise `Refusal` unless it is a part of the analysis."""
+        self._forbid(task_problems(self._mandate, task))
+        try:
+            if not self._task_history.admit(task):
+                self._forbid([f"round {task.round} has come with too many different models or questions"])
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, _unusable(error)) from error
+
+    def check_roster(self, task: RosterTask) -> None:
+        """Raise `Refusal` unless a sum has the parties of the analysis."""
+        self._forbid(roster_problems(self._mandate, task))
+
+    def check_preparation(self, trainer: Trainer, preparation: Preparation | None) -> None:
+        """Raise `RefusedError` unless a ``preparation``, which turns columns into inputs, fits the analysis."""
+        table = table_of(trainer)
+        if preparation is None or table is None:
+            return
+        if self.gate:
+            self.gate.open_for_model()
+        is_new = preparation != table.preparation
+        if is_new:
+            _refuse(preparation_problems(self._mandate, preparation, table.site.design))
+
+    def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
+        """Raise `RefusedError` unless the fetched model of a step fits the analysis."""
+        is_initial = task.purpose is Purpose.UPDATE and task.round == 0
+        approved = self._mandate.analysis.init_from
+        if model and is_initial and model.digest != approved:
+            _refuse([f"initFrom is {model.digest} instead of {approved}"])
+        self.check_preparation(trainer, task.preparation)
+        if model:
+            self.check_preparation(trainer, model.preparation)
+
+    def _forbid(self, problems: Iterable[str]) -> None:
+        """Answer the server's request with the first problem, if there is one, and log that once."""
+        try:
+            _refuse(problems)
+        except RefusedError as error:
+            if self._last_refusal != str(error):  # the operator asks every few seconds
+                self._last_refusal = str(error)
+                _log.error("a task is refused: %s", error)
+            raise Refusal(ErrorCode.FORBIDDEN, str(error)) from None
+
+
+class GuardedWork(Work):
+    """A step that first shows the guard its fetched model, and enters the job's rows into the site's history."""
+
+    def __init__(self, work: Work, guard: MandateGuard) -> None:
+        self._work = work
+        self._guard = guard
+        self.title = work.title
+        self.step = work.step
+        self.needs_state = work.needs_state
+        self.progress = work.progress
+
+    @override
+    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
+        self._admit(job, task, model)
+        self._work.progress = self.progress
+        answer = self._work.compute(job, task, model)
+        self._check_cohort()
+        return answer
+
+    @override
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+        """Do the same as `compute` for a round in which the algorithm asks several questions."""
+        self._admit(job, task, model)
+        respondent = self._work.respondent(job, task, model)
+
+        def answer(query: Query) -> Sums:
+            sums = respondent.answer(query)
+            self._check_cohort()
+            return sums
+
+        return replace(respondent, answer=answer)
+
+    def _admit(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> None:
+        if self._guard.gate:
+            self._guard.gate.admit(task)
+        self._guard.check_model(job.trainer, task, model)
+        self._guard.pending_rows.commit()
+
+    def _check_cohort(self) -> None:
+        """Keep an answer back if a patient has withdrawn from the project while it was computed."""
+        if self._guard.gate:
+            self._guard.gate.check_cohort()
+
+
+def _refuse(problems: Iterable[str]) -> None:
+    if problem := next(iter(problems), None):
+        shown = printable(problem[:MAX_PROBLEM])
+        raise RefusedError(f"approval: this is not what the site has approved: {shown}; ask for a new approval")
+
+
+def _unusable(error: OSError) -> str:
+    return f"approval: the site's state folder cannot be used: {error.strerror}; check its disk and permissions"

@@ -1,0 +1,388 @@
+"""Start, restart and stop the members of a site's agent.
+
+The agent passes the wanted members to `Members.keep`, each as a launch. A member that crashes starts again after a
+pause. One that repeatedly cannot start makes the site refuse its job.
+
+A project has many short jobs. On Linux, their members are copies of a fork server, an idle process that has imported
+the client already. That process never reads a job or any data.
+"""
+
+import asyncio
+import logging
+import os
+import re
+import signal
+import sys
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from fedjob_agent._policy.data_files import data_version
+from fedjob_agent._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
+from fedjob_agent._policy.member_wait import store_wait
+from typing_extensions import override
+
+from fedjob_client._files.folders import has_own_code, site_workspace
+from fedjob_client._gpu import requested_gpus
+from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import SettingsError
+from fedjob_client.settings import INDEX_VARIABLE
+from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._federation.routes import PASS_VARIABLE
+from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
+from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
+from fedjob_protocol._registry.workloads import modules_of_job, modules_of_part
+from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.forkserver import CLIENT_MODULES, ForkServer, Invocation
+from fedjob_protocol._runtime.gpu_driver import VISIBLE_VARIABLE
+from fedjob_protocol._runtime.gpu_pool import GpuPool, gpus_needed, showing_only
+from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE
+from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
+from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._runtime.system import DETACHED, HAS_FORK_SERVER, IS_UNIX, UTF8_STREAMS
+from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._user_code.settings import ARCHIVE_VARIABLE, DIGEST_VARIABLE
+from fedjob_protocol._user_code.workspace import close_workspace, open_workspace
+from fedjob_protocol.config import CONFIG_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE
+from fedjob_protocol.wire import printable
+
+MODULE: Final = "fedjob_client"
+MEMBER_MODULES: Final = (
+    *CLIENT_MODULES,
+    "fedjob_client._datasets.reading.preloaded",
+    "cryptography.hazmat.backends.openssl",
+    "encodings.cp437",
+    "encodings.utf_8_sig",
+    *modules_of_part("policy"),
+)
+"""The modules that every member of a project imports."""
+MANDATE_FILE: Final = "mandate.json"
+"""The mandate's file, which is in a job's folder from the first start of its member until the job ends."""
+LOG_FILE: Final = "member.log"
+MAX_LOG_BYTES: Final = 4 << 20
+"""Size at which a log becomes ``member.log.1``."""
+MAX_LINE_BYTES: Final = 64 << 10
+STOP_SECONDS: Final = 5.0
+POD_STOP_SECONDS: Final = 20.0
+"""The time of a member that has to delete its training pod. Kubernetes gives the whole agent 30 s by default."""
+FIRST_PAUSE_SECONDS: Final = 0.25
+LONGEST_PAUSE_SECONDS: Final = 60.0
+SETTLED_SECONDS: Final = 60.0
+"""A member that ends before this time counts as having failed early, and the pause before its next start grows."""
+MAX_FAILED_STARTS: Final = 3
+CANNOT_START: Final = "the site's client cannot start; the log of its agent has the cause"
+
+_NOT_INHERITED: Final = frozenset(
+    {ARCHIVE_VARIABLE, DIGEST_VARIABLE, CONFIG_VARIABLE, INDEX_VARIABLE, LOG_FORMAT_VARIABLE, TERMINATION_LOG_VARIABLE}
+    | {TOKEN_VARIABLE, SHOWN_VARIABLE, REGISTRATION_TOKEN_VARIABLE, "CLIENT_URL"}
+    | {f"FEDJOB_{name}" for name in ("CLIENT_URL", "GROUP", "INDEX", "PORT", "METRICS_PORT", "SERVER_CA")}
+)
+"""Settings and tokens that the site may have for a client outside the federation."""
+_PROBLEM: Final = re.compile(r"\S+ \S+ (?P<level>WARNING|ERROR|CRITICAL) [\w.]+: (?P<message>.*)")
+
+_log = logging.getLogger("fedjob_client.agent")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Launch:
+    """All that a member depends on. If any of it changes, the member starts again."""
+
+    name: str = field(compare=False)
+    options: tuple[str, ...]
+    authorities: str | None
+    """The certificates by which it verifies the hub, as PEM."""
+    member_pass: str = field(repr=False)
+    """The member's credential at the hub."""
+    mandate: Mandate
+    """The job as the site has approved it, and its folder."""
+    policy: SitePolicy
+    key: str
+    """The site's public key."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Running:
+    launch: Launch
+    stop: asyncio.Event
+    task: asyncio.Task[None]
+
+
+class Members:
+    """Runs the wanted members. ``changed`` is called when one has ended for good."""
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self._changed = changed
+        self._running: dict[str, _Running] = {}
+        self._forks = ForkServer(_inherited_environment(), MEMBER_MODULES)  # it starts with its first member
+        self._gpus = GpuPool(os.environ)
+
+    @property
+    def running(self) -> frozenset[str]:
+        """The jobs with a member, also one that is stopping."""
+        return frozenset(uid for uid, member in self._running.items() if not member.task.done())
+
+    def keep(self, wanted: Mapping[str, Launch], most: int | None = None) -> None:
+        """Run at ``most`` so many of the wanted members, and stop all others. Those that run have precedence."""
+        self._running = {uid: self._running[uid] for uid in self.running}
+        running_first = sorted(wanted, key=lambda uid: uid not in self._running)
+        chosen = {uid: wanted[uid] for uid in running_first[:most]}
+        for uid, member in self._running.items():
+            if chosen.get(uid) != member.launch:
+                member.stop.set()
+        for uid, launch in chosen.items():
+            has_room = most is None or len(self._running) < most  # members that are stopping still count
+            if uid not in self._running and has_room:
+                stop = asyncio.Event()
+                task = asyncio.create_task(self._supervise(launch, stop))
+                task.add_done_callback(lambda _: self._changed())
+                self._running[uid] = _Running(launch, stop, task)
+
+    async def close(self) -> None:
+        """Stop all members, and wait for their end."""
+        self.keep({})
+        await asyncio.gather(*(member.task for member in self._running.values()))
+        self._forks.close()
+
+    async def _run(self, launch: Launch, log: "_MemberLog", stop: asyncio.Event) -> int | None:
+        """Run a member once; return its exit code, or ``None`` if it was told to stop."""
+        config = launch.mandate.config
+        try:
+            gpus = await self._take_gpus(launch)
+            if not HAS_FORK_SERVER or config.project is None or config.trainer is not None:
+                async with _working_folder(launch) as variables:
+                    return await _run_new(launch, log, stop, variables | gpus)
+            self._forks.load(modules_of_job(("statistics", "trainer"), config.site_algorithm.name))
+            return await _run_forked(self._forks, launch, log, stop, gpus)
+        finally:
+            self._gpus.release(launch.mandate.folder)
+            with suppress(OSError):  # a member that was killed has left what its pod waited for
+                store_wait(launch.mandate.folder, None)
+
+    async def _take_gpus(self, launch: Launch) -> dict[str, str]:
+        """Return the variables that give a member its GPUs. It never waits for one: members may share a GPU."""
+        config = launch.mandate.config
+        if launch.mandate.pods:
+            return {VISIBLE_VARIABLE: ""}
+        if not config.traits.trains or os.environ.get(GPUS_VARIABLE) == ALL_VISIBLE:
+            return {}
+        if asked := launch.mandate.analysis.gpus:
+            return await self._take_asked_gpus(launch, asked)
+        gpus = await self._gpus.take(launch.mandate.folder, gpus_needed(requested_gpus(), config.torchrun_processes))
+        if len(gpus) < len(await self._gpus.all()):
+            _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
+        return showing_only(gpus)
+
+    async def _take_asked_gpus(self, launch: Launch, asked: int) -> dict[str, str]:
+        """Give a member the job's ``gpus``, or as many as there are. With none, the job's ``device`` decides."""
+        needed = gpus_needed(asked, launch.mandate.config.torchrun_processes)
+        gpus = await self._gpus.take(launch.mandate.folder, needed)
+        if len(gpus) < asked:
+            _log.warning("job %s: it has gpus: %d, but its client gets %d", launch.name, asked, len(gpus))
+        # On the CPU, a trainer starts a process for each GPU that it is told of, so the job's number needs a limit.
+        most = max(len(gpus), requested_gpus())
+        return showing_only(gpus) | {GPUS_VARIABLE: str(min(asked, most))}
+
+    async def _supervise(self, launch: Launch, stop: asyncio.Event) -> None:
+        log = _MemberLog(launch.mandate.folder / LOG_FILE, launch.name)
+        _log.info("job %s: starting its client, which logs to %s", launch.name, log.file)
+        crashes = 0
+        failed_starts = 0
+        while not stop.is_set():
+            began = time.monotonic()
+            try:
+                code = await self._run(launch, log, stop)
+            except (OSError, ValueError, SettingsError) as error:
+                code = 1
+                log.last = str(error)
+            if code is None:  # it was told to stop
+                return
+            is_early = time.monotonic() - began < SETTLED_SECONDS
+            crashes = crashes + 1 if is_early else 1
+            has_exited_with_error = code > 0  # a negative code is a signal
+            failed_starts = failed_starts + 1 if is_early and has_exited_with_error else 0
+            if failed_starts >= MAX_FAILED_STARTS:
+                _log.error("job %s: its client cannot start (see %s): %s", launch.name, log.file, log.last)
+                with suppress(OSError):  # without a refusal, it is tried again after the pause
+                    await asyncio.to_thread(_give_up, launch)
+                    return
+            pause = backoff_seconds(crashes, FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS)
+            how = f"signal {-code}" if code < 0 else f"exit code {code}"
+            _log.warning("job %s: its client has ended with %s, and starts again in %g s", launch.name, how, pause)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(stop.wait(), pause)
+
+
+def _give_up(launch: Launch) -> None:
+    """Refuse a job in the place of its member, which cannot start; raise `OSError`."""
+    mandate = launch.mandate
+    # The refusal holds only while its basis, the approved job and the data, stays the same.
+    basis = refusal_basis(mandate, data_version(launch.policy, mandate.config.data.name))
+    write_refusal(mandate.folder, MemberRefusal(message=CANNOT_START, basis=basis, expires_at=utc_now() + RETRY_TIME))
+
+
+class _MemberLog:
+    """Stores a member's output, and repeats its problems in the agent's log."""
+
+    def __init__(self, file: Path, job: str) -> None:
+        self.file = file
+        self._job = job
+        self.last = ""
+        """The last line of output, which usually says why the member has ended."""
+        self._repeated: deque[str] = deque(maxlen=20)
+        self._unfinished_line = b""
+
+    def feed(self, data: bytes) -> None:
+        """Take a piece of output, which may end within a line."""
+        data = self._unfinished_line + data
+        end = data.rfind(b"\n") + 1
+        if end == 0 and len(data) > MAX_LINE_BYTES:  # a line that never ends must not fill the memory
+            end = len(data)
+        self.add(data[:end])
+        self._unfinished_line = data[end:]
+
+    def finish(self) -> None:
+        """Take the end of a process's output."""
+        self.add(self._unfinished_line)
+        self._unfinished_line = b""
+
+    def add(self, output: bytes) -> None:
+        lines = [printable(line) for line in output.decode(errors="replace").splitlines()]
+        with suppress(OSError):  # a full disk must not block the member's pipe
+            with self.file.open("a", encoding="utf-8") as stream:
+                stream.writelines(f"{line}\n" for line in lines)
+            if self.file.stat().st_size > MAX_LOG_BYTES:
+                self.file.replace(self.file.with_suffix(".log.1"))
+        for line in filter(None, lines):
+            problem = _PROBLEM.fullmatch(line)
+            self.last = problem["message"] if problem else line
+            if problem and self.last not in self._repeated:
+                self._repeated.append(self.last)
+                level = logging.getLevelNamesMapping()[problem["level"]]
+                _log.log(level, "job %s: %s", self._job, self.last)
+
+
+class _MemberProcess(asyncio.SubprocessProtocol):
+    """Notices the exit itself. `Process.wait` also waits for the pipes, which a trainer's children may hold."""
+
+    def __init__(self, log: _MemberLog) -> None:
+        self._log = log
+        self.exited: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    @override
+    def pipe_data_received(self, fd: int, data: bytes) -> None:
+        self._log.feed(data)
+
+    @override
+    def process_exited(self) -> None:
+        self.exited.set_result(None)
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._log.finish()
+        self.closed.set_result(None)
+
+
+async def _run_forked(
+    forks: ForkServer, launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]
+) -> int | None:
+    arguments, environment = _prepare(launch)
+    environment |= variables
+    invocation = Invocation(name="member", module=MODULE, arguments=arguments, environment=environment, folder=".")
+    member = await forks.start(invocation, errors=None)
+    exited = asyncio.create_task(member.wait())
+    stopping = asyncio.create_task(stop.wait())
+    copying = asyncio.create_task(_copy_output(member.stdout, log))
+    try:
+        await asyncio.wait([exited, stopping], return_when=asyncio.FIRST_COMPLETED)
+        member.terminate()
+        await asyncio.wait([exited], timeout=STOP_SECONDS)
+    finally:
+        member.kill()
+        await asyncio.wait([exited, copying], timeout=STOP_SECONDS)
+        await cancel_all([exited, stopping, copying])
+    return None if stop.is_set() else member.returncode
+
+
+async def _copy_output(output: asyncio.StreamReader, log: _MemberLog) -> None:
+    while data := await output.read(MAX_LINE_BYTES):
+        log.feed(data)
+    log.finish()
+
+
+@asynccontextmanager
+async def _working_folder(launch: Launch) -> AsyncIterator[dict[str, str]]:
+    """Keep the files of the site's own trainer from other jobs. A job's code and a pod have their own folders."""
+    mandate = launch.mandate
+    if mandate.pods or mandate.analysis.code or not has_own_code(mandate.config):
+        yield {}
+        return
+    workspace = await asyncio.to_thread(open_workspace, site_workspace(launch.policy), mandate.folder)
+    try:
+        yield workspace.variables()
+    finally:
+        try:
+            await asyncio.to_thread(close_workspace, workspace)
+        except OSError as error:
+            _log.warning("job %s: cannot delete the copy in %s: %s", launch.name, workspace.root, error)
+
+
+async def _run_new(launch: Launch, log: _MemberLog, stop: asyncio.Event, variables: dict[str, str]) -> int | None:
+    arguments, environment = _prepare(launch)
+    environment |= variables
+    command = [sys.executable, "-P", "-m", MODULE, *arguments]
+    process, child = await asyncio.get_running_loop().subprocess_exec(
+        lambda: _MemberProcess(log), *command, stderr=asyncio.subprocess.STDOUT, env=environment, **DETACHED
+    )
+    stopping: asyncio.Future[Any] = asyncio.create_task(stop.wait())
+    try:
+        await asyncio.wait([child.exited, stopping], return_when=asyncio.FIRST_COMPLETED)
+        if not child.exited.done():
+            _terminate(process)
+            await asyncio.wait([child.exited], timeout=POD_STOP_SECONDS if launch.mandate.pods else STOP_SECONDS)
+        if IS_UNIX:  # kill the trainer's children too, which would keep the member's lock from the next one
+            with suppress(OSError):
+                os.killpg(process.get_pid(), signal.SIGKILL)
+        await asyncio.wait([child.closed], timeout=1.0)
+    finally:
+        stopping.cancel()
+        process.close()
+        await asyncio.wait([child.exited])
+    return None if stop.is_set() else process.get_returncode()
+
+
+def _terminate(process: asyncio.SubprocessTransport) -> None:
+    """Ask a member to stop. Windows has no SIGTERM, so there the request goes through its standard input."""
+    if IS_UNIX:
+        with suppress(ProcessLookupError):
+            os.kill(process.get_pid(), signal.SIGTERM)
+    elif isinstance(stdin := process.get_pipe_transport(0), asyncio.WriteTransport):
+        stdin.write(STOP_REQUEST)
+
+
+def _prepare(launch: Launch) -> tuple[list[str], dict[str, str]]:
+    """Write a member's files; return its arguments and environment."""
+    mandate = launch.mandate.folder / MANDATE_FILE
+    write_durably(mandate, [launch.mandate.model_dump_json(by_alias=True).encode()])
+    arguments = list(launch.options)
+    if launch.authorities:
+        authorities = mandate.with_name("member.pem")
+        write_durably(authorities, [launch.authorities.encode()])
+        arguments += ["--server-ca", str(authorities)]
+    for_member = {
+        MANDATE_VARIABLE: str(mandate),
+        PASS_VARIABLE: launch.member_pass,
+        LIFELINE_VARIABLE: LIFELINE_ON_STDIN,
+    }
+    return arguments, {**_inherited_environment(), **for_member}
+
+
+def _inherited_environment() -> dict[str, str]:
+    inherited = {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED}
+    return {**FIXED_HASH_SEED, **inherited, **UTF8_STREAMS}

@@ -1,0 +1,191 @@
+"""Build the Job of a training pod from the site's template, and the Secret with the keys of its link.
+
+The agent's pod owns the Job, and the Job owns the Secret. So Kubernetes deletes all of them with the agent.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final, Self
+
+from fedjob_agent._pods.kubernetes.api import Document
+
+from fedjob_client._pods.link import HOST_VARIABLE, OWN_VARIABLE, PEER_VARIABLE, PROGRAM, LinkKeys
+from fedjob_client._policy.pod_settings import PodSettings
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE, GPU_SCRATCH_SIZE, SHARED_GIB_PER_GPU, resources_for
+from fedjob_protocol._runtime.gpus import gpus_variable
+
+ROLE_LABEL: Final = "fedjob.dev/site-role"
+"""The label by which the chart's NetworkPolicies select pods: ``agent``, ``listener`` or ``training``."""
+JOB_LABEL: Final = "fedjob.dev/site-job"
+"""The label with the unique id of the federation's job."""
+QUEUE_LABEL: Final = "kueue.x-k8s.io/queue-name"
+TRAINER: Final = "trainer"
+PROBE: Final = "probe"
+TTL_SECONDS: Final = 300
+GRACE_SECONDS: Final = 2
+SCRATCH_PATHS: Final = {"tmp": "/tmp", "home": "/home/fedjob", "shm": "/dev/shm", "state": "/state"}  # noqa: S108
+"""The writable volumes of a pod."""
+_NO_GPUS: Final = {"NVIDIA_VISIBLE_DEVICES": "void"}
+"""If NVIDIA's runtime is a node's default, a container without this sees all GPUs of the node."""
+_NO_MESH_LABELS: Final = {"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"}
+_NO_MESH_ANNOTATIONS: Final = {"linkerd.io/inject": "disabled"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AgentPod:
+    """The pod of the site's agent."""
+
+    name: str
+    uid: str
+
+    @classmethod
+    def of(cls, environment: Mapping[str, str]) -> Self:
+        """Return the pod that this process runs in; raise `SettingsError`."""
+        try:
+            return cls(name=environment["FEDJOB_POD_NAME"], uid=environment["FEDJOB_POD_UID"])
+        except KeyError as error:
+            remedy = "run the agent with the chart fedjob-site"
+            raise SettingsError(f"training pods need the variable {error}; {remedy}") from None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodOrder:
+    """All that a job determines of its pod."""
+
+    job_uid: str
+    data: str
+    """The name of its data set in the site's policy."""
+    image: str | None = None
+    gpus: int = 0
+
+
+def volumes_for(order: PodOrder, settings: PodSettings) -> list[Document]:
+    """Return the volumes of the template that a job gets."""
+    volumes = settings.template.get("spec", {}).get("volumes", ())
+    return [volume for volume in volumes if order.data in settings.only_for.get(volume["name"], (order.data,))]
+
+
+def training_job(name: str, order: PodOrder, settings: PodSettings, agent: AgentPod, *, is_pinned: bool) -> Document:
+    """Return the Job for one pod, from a checked template. A pod that ``is_pinned`` runs on the agent's node."""
+    labels = {ROLE_LABEL: "training", JOB_LABEL: order.job_uid, "app.kubernetes.io/part-of": "fedjob"}
+    given = settings.template.get("metadata", {})
+    pod_metadata = {
+        "labels": given.get("labels", {}) | _NO_MESH_LABELS | labels,
+        "annotations": given.get("annotations", {}) | _NO_MESH_ANNOTATIONS,
+    }
+    pod = _pod_spec(name, order, settings)
+    if is_pinned:
+        pod["affinity"] = _beside_agent(pod.get("affinity", {}))
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {
+            "name": name,
+            "labels": labels | ({QUEUE_LABEL: settings.queue} if settings.queue else {}),
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": agent.name, "uid": agent.uid}],
+        },
+        "spec": {
+            "backoffLimit": 0,  # the member replaces a pod, with new keys
+            "ttlSecondsAfterFinished": TTL_SECONDS,
+            "suspend": bool(settings.queue),
+            "template": {"metadata": pod_metadata, "spec": pod},
+        },
+    }
+
+
+def link_secret(job: Document, keys: LinkKeys) -> Document:
+    """Return the Secret of a Job that the API server has stored."""
+    name = job["metadata"]["name"]
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": name, "uid": job["metadata"]["uid"]}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": name, "ownerReferences": [owner]},
+        "immutable": True,
+        "stringData": keys.pod_variables(),
+    }
+
+
+def _pod_spec(secret: str, order: PodOrder, settings: PodSettings) -> Document:
+    given = settings.template.get("spec", {})
+    (container,) = given.get("containers") or [{}]
+    volumes = {volume["name"]: volume for volume in [*_scratch_volumes(order.gpus), *volumes_for(order, settings)]}
+    mounts = [{"name": name, "mountPath": path} for name, path in SCRATCH_PATHS.items()]
+    for mount in container.get("volumeMounts", ()):
+        if volume := volumes.get(mount["name"]):
+            is_shared = "emptyDir" not in volume  # no job may change the data, or leave something for another
+            mounts.append(mount | {"readOnly": True} if is_shared else mount)
+    restricted = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+    spec: Document = given | {
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": GRACE_SECONDS,
+        "securityContext": given.get("securityContext", {}) | restricted,
+        "containers": [_trainer(container, secret, order, settings) | {"volumeMounts": mounts}],
+        "volumes": list(volumes.values()),
+    }
+    if not settings.waives_isolation:
+        spec["initContainers"] = [_probe(container, secret, settings)]
+    return spec
+
+
+def _scratch_volumes(gpus: int) -> list[Document]:
+    on_disk = {"sizeLimit": GPU_SCRATCH_SIZE}
+    in_memory = {"medium": "Memory", "sizeLimit": f"{SHARED_GIB_PER_GPU * gpus or 1}Gi"}
+    return [{"name": name, "emptyDir": in_memory if name == "shm" else on_disk} for name in SCRATCH_PATHS]
+
+
+def _trainer(given: Document, secret: str, order: PodOrder, settings: PodSettings) -> Document:
+    variables = {
+        "FEDJOB_STATE_DIR": SCRATCH_PATHS["state"],
+        "HOME": SCRATCH_PATHS["home"],
+        "NUMBA_CACHE_DIR": f"{SCRATCH_PATHS['tmp']}/numba",
+        **({} if settings.waives_isolation else {"HF_HUB_OFFLINE": "1"}),  # or each download waits for its timeout
+        **FIXED_HASH_SEED,
+        **(gpus_variable(order.gpus) if order.gpus else _NO_GPUS),
+    }
+    trainer = given | _container(TRAINER, order.image or settings.image, PROGRAM, secret, variables)
+    ours = {variable["name"] for variable in trainer["env"]}
+    trainer["env"] += [variable for variable in given.get("env", ()) if variable["name"] not in ours]
+    if order.gpus:  # a request of an extended resource has to equal its limit
+        resources = resources_for(order.gpus, settings.gpu_resources, given.get("resources", {}))
+        gpus = {GPU_RESOURCE: str(order.gpus)}
+        trainer["resources"] = {kind: resources.get(kind, {}) | gpus for kind in ("limits", "requests")}
+    return trainer
+
+
+def _probe(trainer: Document, secret: str, settings: PodSettings) -> Document:
+    image = settings.agent_image or settings.image
+    return _container(PROBE, image, f"{__package__}.probe", secret, _NO_GPUS) | {
+        "resources": trainer.get("resources", {}),  # a quota may demand some, and these add nothing to the pod's
+        "volumeMounts": [{"name": "tmp", "mountPath": SCRATCH_PATHS["tmp"]}],
+    }
+
+
+def _container(name: str, image: str, module: str, secret: str, variables: Mapping[str, str]) -> Document:
+    keys = [
+        {"name": key, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}
+        for key in (OWN_VARIABLE, PEER_VARIABLE)
+    ]
+    host = {"name": HOST_VARIABLE, "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}
+    return {
+        "name": name,
+        "image": image,
+        "command": ["python", "-m", module],
+        "env": [*({"name": key, "value": value} for key, value in variables.items()), host, *keys],
+        "securityContext": {
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        },
+    }
+
+
+def _beside_agent(affinity: Document) -> Document:
+    required = "requiredDuringSchedulingIgnoredDuringExecution"
+    term = {"labelSelector": {"matchLabels": {ROLE_LABEL: "agent"}}, "topologyKey": "kubernetes.io/hostname"}
+    to_pods = affinity.get("podAffinity", {})
+    return affinity | {"podAffinity": to_pods | {required: [*to_pods.get(required, ()), term]}}

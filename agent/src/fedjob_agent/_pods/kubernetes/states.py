@@ -1,0 +1,130 @@
+"""Read from a Job, its pod and their events what the pod waits for, and why it has ended."""
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from fedjob_agent._pods.kubernetes.api import Document
+from fedjob_agent._pods.kubernetes.documents import PROBE, TRAINER
+from fedjob_agent._pods.launcher import Ending
+from fedjob_agent._policy.member_wait import MemberWait
+
+from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE
+
+MAX_DETAIL: Final = 500
+_USUAL_REASONS: Final = (None, "ContainerCreating", "PodInitializing")
+_OF_IMAGE: Final = re.compile(r"Image|Registry|Signature|[Pp]ull(ing)? image")
+"""Matches the kubelet's reasons and events about an image that it does not have yet."""
+_NODE_EVENTS: Final = ("FailedAttachVolume", "FailedCreatePodSandBox", "FailedMount")
+
+
+def waiting(cause: PodWait, detail: str) -> MemberWait:
+    """Return a wait whose detail is not too long."""
+    return MemberWait(cause=cause, detail=detail[:MAX_DETAIL])
+
+
+def is_over_quota(message: str) -> bool:
+    """Return whether the API server has rejected an object only until a ResourceQuota has room."""
+    return "exceeded quota" in message or "status unknown for quota" in message
+
+
+def wait_after(failure: str) -> MemberWait:
+    """Return the wait after a request to the API server has failed with this message."""
+    return waiting(PodWait.QUEUE if is_over_quota(failure) else PodWait.START, failure)
+
+
+def wait_of(job: Document, pod: Document | None, events: Sequence[Document]) -> MemberWait | None:
+    """Return what holds a pod up, or ``None`` while it starts as usual. ``events`` are the pod's, or else the Job's."""
+    if job["spec"].get("suspend"):
+        return waiting(PodWait.QUEUE, f"the queue has not admitted the Job {job['metadata']['name']}")
+    reason, message = _newest(events)
+    if pod is None:
+        return wait_after(message) if reason == "FailedCreate" else None
+    scheduling = _condition(pod, "PodScheduled")
+    if scheduling.get("status") == "False":
+        return _unscheduled(scheduling)
+    for name in (PROBE, TRAINER):
+        state = state_of(pod, name).get("waiting", {})
+        if state.get("reason") not in _USUAL_REASONS:
+            cause = PodWait.IMAGE if _OF_IMAGE.search(state["reason"]) else PodWait.START
+            return waiting(cause, state.get("message") or state["reason"])
+    if reason in _NODE_EVENTS:
+        return waiting(PodWait.NODE, message)
+    is_pulling = reason != "Pulled" and _OF_IMAGE.search(message)  # the status shows a failed pull only later
+    return waiting(PodWait.IMAGE, message) if is_pulling else None
+
+
+def rejection_of(events: Sequence[Document]) -> str | None:
+    """Return why the cluster will never create a Job's pod, such as for its Pod Security or a LimitRange."""
+    reason, message = _newest(events)
+    is_final = any(words in message for words in ("is forbidden", "is invalid", "denied"))
+    return message if reason == "FailedCreate" and is_final and not is_over_quota(message) else None
+
+
+def additions_to(pod: Document) -> list[str]:
+    """Return the containers and credentials that a webhook of the cluster has added to a pod."""
+    spec = pod["spec"]
+    containers = [container["name"] for container in [*spec.get("initContainers", ()), *spec["containers"]]]
+    credentials = [volume["name"] for volume in spec["volumes"] if volume.keys() & {"projected", "secret"}]
+    return [name for name in containers if name not in (PROBE, TRAINER)] + credentials
+
+
+def ending_of(pod: Document) -> Ending | None:
+    """Return why a pod has ended; ``None`` if it has not."""
+    status = pod.get("status", {})
+    if pod["metadata"].get("deletionTimestamp") or _condition(pod, "DisruptionTarget").get("status") == "True":
+        return Ending.REMOVED
+    if status.get("phase") == "Failed" and status.get("reason"):  # the kubelet has rejected or evicted it
+        has_filled_its_disk = status["reason"] == "Evicted" and "exceed" in status.get("message", "")
+        return Ending.CRASHED if has_filled_its_disk else Ending.REMOVED
+    probe = state_of(pod, PROBE).get("terminated", {})
+    end = probe if probe.get("exitCode") else state_of(pod, TRAINER).get("terminated")
+    if end is None:
+        return Ending.REMOVED if status.get("phase") == "Failed" else None
+    by_reason = {"OOMKilled": Ending.OUT_OF_MEMORY, "ContainerStatusUnknown": Ending.REMOVED, "Unknown": Ending.REMOVED}
+    return by_reason.get(end.get("reason"), Ending.CRASHED)
+
+
+def has_silent_node(pod: Document) -> bool:
+    """Return whether a running pod's node has stopped reporting. Nothing else makes such a pod unready."""
+    return "running" in state_of(pod, TRAINER) and _condition(pod, "Ready").get("status") == "False"
+
+
+def has_finished(job: Document) -> bool:
+    """Return whether a Job will create no further pod."""
+    kinds = ("FailureTarget", "Failed", "Complete")
+    is_deleted = "deletionTimestamp" in job["metadata"]
+    return is_deleted or any(_condition(job, kind).get("status") == "True" for kind in kinds)
+
+
+def gpus_of(jobs: Sequence[Document]) -> int:
+    """Return the GPUs that some Jobs hold or wait for."""
+    pods = [job["spec"]["template"]["spec"] for job in jobs if not has_finished(job)]
+    limits = [pod["containers"][0].get("resources", {}).get("limits", {}) for pod in pods]
+    return sum(int(each.get(GPU_RESOURCE, 0)) for each in limits)
+
+
+def state_of(pod: Document, container: str) -> Document:
+    """Return the state of a container, with one of the keys ``waiting``, ``running`` and ``terminated``, or none."""
+    status = pod.get("status", {})
+    entries = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+    return next((entry.get("state", {}) for entry in entries if entry["name"] == container), {})
+
+
+def _unscheduled(condition: Document) -> MemberWait:
+    message = condition.get("message", "")
+    if condition.get("reason") == "SchedulingGated":
+        return waiting(PodWait.QUEUE, message)
+    return waiting(PodWait.GPU if f"Insufficient {GPU_RESOURCE}" in message else PodWait.NODE, message)
+
+
+def _condition(document: Document, kind: str) -> Document:
+    conditions = document.get("status", {}).get("conditions") or ()
+    return next((condition for condition in conditions if condition["type"] == kind), {})
+
+
+def _newest(events: Sequence[Document]) -> tuple[str, str]:
+    """Return the reason and message of the last event. Times have whole seconds, and names end with a finer one."""
+    ordered = sorted(events, key=lambda event: (event.get("lastTimestamp") or "", event["metadata"]["name"]))
+    return (ordered[-1].get("reason", ""), ordered[-1].get("message", "")) if ordered else ("", "")

@@ -1,0 +1,40 @@
+"""Delete the Jobs that no member waits for. A member that is killed cannot delete its own."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Mapping
+from typing import Self
+
+from fedjob_agent._pods.kubernetes.api import NamespaceApi
+from fedjob_agent._pods.kubernetes.documents import JOB_LABEL, AgentPod
+from fedjob_agent._pods.kubernetes.template import check_template
+
+from fedjob_client._policy.pod_settings import read_pod_settings
+
+_log = logging.getLogger("fedjob_client.agent")
+
+
+class Sweeper:
+    """Sweeps the agent's namespace. The chart allows only one site in it."""
+
+    def __init__(self, api: NamespaceApi) -> None:
+        self._api = api
+
+    @classmethod
+    def of(cls, environment: Mapping[str, str]) -> Self | None:
+        """Return ``None`` at a site without pods; raise `SettingsError` if its members could not start any."""
+        settings = read_pod_settings(environment)
+        if settings is None:
+            return None
+        check_template(settings)
+        AgentPod.of(environment)
+        return cls(NamespaceApi(settings.service_account, environment))
+
+    async def sweep(self, running: Callable[[], Collection[str]]) -> None:
+        """Delete the Jobs of all but the ``running`` jobs, also queued ones; raise `ApiError`."""
+        jobs = await asyncio.to_thread(self._api.find, "jobs", labelSelector=JOB_LABEL)
+        kept = running()  # only now, since a member may have started during the request
+        for metadata in (job["metadata"] for job in jobs):
+            if metadata["labels"][JOB_LABEL] not in kept:
+                await asyncio.to_thread(self._api.delete, "jobs", metadata["name"])
+                _log.info("deleted the Job %s, whose client has ended", metadata["name"])
