@@ -39,7 +39,7 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 
 FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
     {
-        "protocol/src/fedjob_protocol/_schemas/family_table.py": family_table,
+        "workloads/src/fedjob_workloads/_studies/schemas/family_table.py": family_table,
         "protocol/src/fedjob_protocol/_registry/builtin.py": built_in,
         f"crds/{CRD_NAME}.yaml": custom_resource_definition,
         f"charts/fedjob/files/{CRD_NAME}.yaml": custom_resource_definition,

@@ -14,12 +14,12 @@ import numpy as np
 import pandas as pd
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.statistics import summarise
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.statistics import summarise
 
 FEATURES = 20
 

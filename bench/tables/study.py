@@ -28,8 +28,8 @@ from sklearn.preprocessing import OneHotEncoder, StandardScaler
 from bench.harness.children import run_python
 from bench.harness.machine import describe
 from bench.harness.report import Check, Row, Section, write_json
-from fedjob_client._tables.site_table import SiteTable
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.site.site_table import SiteTable
 
 HOSPITALS: Final = ("cleveland", "hungarian", "switzerland", "va")
 COLUMNS: Final = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,slope,ca,thal,num"

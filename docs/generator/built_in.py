@@ -34,7 +34,7 @@ TABLES: Final = {
     "STRATEGIES": ("fedjob_protocol.strategies.*", "fedjob_workloads.*.algorithm"),
     "MODELS": ("fedjob_client._models.*", "fedjob_workloads.*.declaration"),
     "STUDY_FAMILIES": ("fedjob_workloads._studies.*",),
-    "DATA_SETS": ("fedjob_client._datasets.*",),
+    "DATA_SETS": ("fedjob_client._datasets.*", "fedjob_workloads._tables.*"),
 }
 """By table: the modules that may declare its entries."""
 COPIED_FROM: Final = ("fedjob_client.", "fedjob_protocol.strategies.", "fedjob_workloads.")
@@ -109,7 +109,7 @@ def built_in() -> str:
             rows.append(f'"{declaration.name}": ({parameters.__name__}, "{place}"),')
             if declaration.needs_path:
                 with_path.append(declaration.name)
-            if parameters.__module__.startswith(COPIED_FROM):
+            if parameters.__module__.startswith(COPIED_FROM) and ".schemas." not in parameters.__module__:
                 excerpt.add(import_module(parameters.__module__), parameters.__name__)
             else:
                 excerpt.imports.add(f"from {parameters.__module__} import {parameters.__name__}\n")
@@ -121,7 +121,7 @@ def built_in() -> str:
         "from typing import Any, Final\n",
         "from fedjob_protocol.algorithms import Traits\n",
         "from fedjob_protocol.declaration import ModelTraits\n",
-        "from fedjob_protocol._schemas.family_table import FAMILIES\n",
+        "from fedjob_workloads._studies.schemas.family_table import FAMILIES\n",
         "from fedjob_protocol._tables.summary import Outcome\n",
         "from fedjob_protocol.wire import Message\n",
     }
@@ -130,6 +130,7 @@ def built_in() -> str:
     tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_entries()))}}}\n")
     tables.append(f"WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {_owners('STRATEGIES')}\n")
     tables.append(f"WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {_owners('MODELS')}\n")
+    tables.append(f"WORKLOAD_OF_DATA: Final[Mapping[str, str]] = {_owners('DATA_SETS')}\n")
     tables.append(f"WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {_workload_parts()}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))

@@ -4,10 +4,9 @@ from collections.abc import Mapping
 from itertools import combinations_with_replacement
 from typing import Any, Final
 
-from fedjob_agent._policy.algorithms import check_algorithm
-
 from fedjob._manifest.fields import merged
 from fedjob._manifest.reading import with_layout
+from fedjob_agent._policy.algorithms import check_algorithm
 from fedjob_client._policy.policy import PLAIN_UPDATES, Required, SecureRule, SitePolicy
 from fedjob_client.errors import RefusedError
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob

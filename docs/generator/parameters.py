@@ -4,8 +4,8 @@ import inspect
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob_client._datasets.reading.options import FileFormat
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, implementation
+from fedjob_workloads._tables.reading.options import FileFormat
 from generator.keys import Keys
 from generator.markdown import page, table
 from generator.members import paragraphs

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from fedjob_protocol._formula.functions import _OUTER_SIGNATURES, COMPARISONS, DAYS, MAX_KNOTS, SIGNATURES
-from fedjob_protocol._schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.formula.functions import _OUTER_SIGNATURES, COMPARISONS, DAYS, MAX_KNOTS, SIGNATURES
 from generator.keys import Keys
 from generator.markdown import code, codes, page, table
 

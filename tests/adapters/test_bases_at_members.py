@@ -6,9 +6,9 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client.errors import RefusedError
 from fedjob_workloads._finetuning.trainers.bases import pin
+from fedjob_workloads._tables.checks.rehearsal import rehearse
 from tests.adapters.tiny_bases import write_base
 from tests.unit.client.policy.example_member import BASE, DIGEST, ExampleMember, tuning
 from tests.unit.client.policy.strict_member import ACCEPTED

@@ -8,15 +8,15 @@ import numpy as np
 import pytest
 import torch
 import transformers
-from fedjob_agent._export import export_model
-from fedjob_agent._folder import AgentFolder
 
 import fedjob
-from fedjob_client._tables.example_table import ExampleTable
+from fedjob_agent._export import export_model
+from fedjob_agent._folder import AgentFolder
 from fedjob_client._training.final_model import keep_final_model
 from fedjob_client._training.model_files import read_model_file
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_workloads._tables.site.example_table import ExampleTable
 from tests.adapters import tiny_bases
 from tests.support.packings import completed
 from tests.support.runs import manifest, write_manifest

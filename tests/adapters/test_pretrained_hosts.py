@@ -12,8 +12,8 @@ from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import EvalConfig
-from fedjob_protocol._survey.pooling import own_preparation
 from fedjob_protocol._tables.summary import Question
+from fedjob_workloads._tables.survey.pooling import own_preparation
 from tests.adapters import tiny_bases
 from tests.support.hosted import CLIENTS, trained
 from tests.unit.client.builders import a_config

@@ -7,13 +7,13 @@ from unittest import mock
 import pytest
 import trl
 
-from fedjob_client._datasets.media.chat_messages import prompted_chat
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Stateful
 from fedjob_workloads._finetuning.trainers.tokens import tokens_of
+from fedjob_workloads._tables.media.chat_messages import prompted_chat
 from tests.adapters import trl_trainers
 from tests.adapters.tiny_bases import TEMPLATE, tokenizer
 from tests.adapters.trl_trainers import Adapted, AdaptedLate, Whole, WithTokenizer

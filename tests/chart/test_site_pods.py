@@ -11,12 +11,12 @@ from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+
 from fedjob_agent._pods.kubernetes import launcher as launching
 from fedjob_agent._pods.kubernetes.documents import PodOrder
 from fedjob_agent._pods.kubernetes.isolation import Opening, Way
 from fedjob_agent._pods.kubernetes.sweeper import Sweeper
 from fedjob_agent._pods.launcher import Ending
-
 from fedjob_client._pods.link import HOST_VARIABLE, TRAINER_PORT, accept
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import RefusedError, SettingsError

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 import statsmodels.formula.api as smf
 
-from fedjob_client._datasets.reading.frozen import load_cohort
+from fedjob_workloads._tables.reading.frozen import load_cohort
 from tests.support.heart_analyses import assert_same_estimates, estimates_of
 from tests.support.postgres import PASSWORD, running_postgres
 from tests.support.projects import served_project

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table
 from tests.r.rscript import run_r
 from tests.unit.client.datasets.test_reading import values
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 from click.testing import CliRunner
-from fedjob_agent._policy.policy_file import read_site
 
 import fedjob
 from fedjob.__main__ import cli
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import DataError, RefusedError

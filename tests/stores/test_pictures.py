@@ -2,9 +2,9 @@
 
 import pytest
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 from tests.support.example_sites import client, folders
 
 

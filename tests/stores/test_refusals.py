@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from fedjob_agent._policy.policy_file import read_site
 
 import fedjob
 from fedjob.__main__ import cli
 from fedjob._local.locations import local_path, location
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.object_urls import url_problem
 

@@ -18,8 +18,8 @@ from fedjob_protocol._numerics.seeds import init_seed, training_seed
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._records.local_baseline import BaselineConfig
 from fedjob_protocol._steps.api import StepTask
-from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._tables.summary import SURVEYED, Question, SurveyedSite
+from fedjob_workloads._tables.survey.pooling import pool
 
 URL = "http://127.0.0.1:1/unused"
 DIGEST = f"sha256:{'0' * 64}"

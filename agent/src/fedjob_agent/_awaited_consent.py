@@ -14,7 +14,6 @@ from typing import Final, TypeAlias
 
 from fedjob_agent._folder import AgentFolder, read_record, write_record
 from fedjob_agent._terminal import require_consent, say
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import Answer
 

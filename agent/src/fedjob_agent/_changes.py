@@ -15,7 +15,6 @@ from fedjob_agent._own_key import OwnKey
 from fedjob_agent._projects.desk import delete_ended
 from fedjob_agent._status_log import StatusLog
 from fedjob_agent._transport import HubError
-
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes

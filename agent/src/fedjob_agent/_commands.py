@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
+
 from fedjob_agent._options import AgentOptions, DraftOptions, FolderOptions
 from fedjob_agent._service import EXIT_DISMISSED
 from fedjob_agent._terminal import require_consent, say
-
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol._runtime.system import escape_unencodable_output
@@ -60,12 +60,13 @@ def join(
         where: The site's folder.
         options: The settings of the agent.
     """
+    from filelock import Timeout
+
     from fedjob_agent._awaited_consent import awaiting_consent
     from fedjob_agent._joining import join_federation
     from fedjob_agent._loop import run_agent
     from fedjob_agent._migration import migrate
     from fedjob_agent._page.running import serving_steward
-    from filelock import Timeout
 
     def ask_here(_terms: Sequence[str], question: str) -> None:
         require_consent(question, "--yes", is_given=yes)
@@ -185,7 +186,6 @@ def predict(
         where: The site's folder.
     """
     from fedjob_agent._prediction import predictions
-
     from fedjob_protocol._storage.prediction_table import write_csv
 
     with _reporting():
@@ -242,7 +242,6 @@ def compare(
         where: The site's folder.
     """
     from fedjob_agent._comparison import comparison_of
-
     from fedjob_client._baseline.page import as_html
     from fedjob_client._baseline.reading import as_lines
 

@@ -7,10 +7,9 @@ from collections.abc import Iterator, Sequence
 
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.cohorts import audit_removals
-
-from fedjob_client._cohort import changes
-from fedjob_client._cohort.orders import Removal
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.cohort import changes
+from fedjob_workloads._tables.cohort.orders import Removal
 
 
 def forget(folder: AgentFolder, data: str, patient: Sequence[str]) -> list[str]:

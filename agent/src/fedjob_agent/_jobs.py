@@ -31,7 +31,6 @@ from fedjob_agent._projects.cohorts import has_to_wait
 from fedjob_agent._status_log import StatusLog
 from fedjob_agent._transport import route_of
 from fedjob_agent._trust import KeyTrust
-
 from fedjob_client._policy.mandate import ALONE, STATE_PREFIX, UPDATE_FILE, Mandate, state_name
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy

@@ -14,6 +14,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from pydantic import Field
+
 from fedjob_agent._awaited_consent import Ask
 from fedjob_agent._folder import AgentFolder, Enrolment, read_record, write_record
 from fedjob_agent._invitation import fingerprint, read_invitation
@@ -29,8 +31,6 @@ from fedjob_agent._policy_options import check_options, drafted
 from fedjob_agent._terminal import say
 from fedjob_agent._transport import HubError, open_session, request, route_of
 from fedjob_agent._trust import KeyRecord
-from pydantic import Field
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation import routes

@@ -17,7 +17,6 @@ from fedjob_agent._own_key import OwnKey
 from fedjob_agent._terminal import require_consent, say
 from fedjob_agent._transport import HubError, parsed
 from fedjob_agent._trust import KeyRecord, differences
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.keys import KeyList

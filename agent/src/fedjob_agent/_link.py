@@ -12,6 +12,8 @@ from contextlib import asynccontextmanager
 from typing import Final, NamedTuple
 
 import aiohttp
+from pydantic import BaseModel
+
 from fedjob_agent._folder import AgentFolder, Enrolment, write_record
 from fedjob_agent._own_key import OwnKey
 from fedjob_agent._transport import (
@@ -23,8 +25,6 @@ from fedjob_agent._transport import (
     request,
     route_of,
 )
-from pydantic import BaseModel
-
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation import routes

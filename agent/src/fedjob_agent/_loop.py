@@ -38,7 +38,6 @@ from fedjob_agent._projects.desk import ProjectDesk, delete_ended
 from fedjob_agent._results import fetch_results
 from fedjob_agent._status_log import StatusLog
 from fedjob_agent._transport import HubError, parsed
-
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode, backoff_seconds, shortened

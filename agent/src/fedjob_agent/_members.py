@@ -21,11 +21,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from typing_extensions import override
+
 from fedjob_agent._policy.data_files import data_version
 from fedjob_agent._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
 from fedjob_agent._policy.member_wait import store_wait
-from typing_extensions import override
-
 from fedjob_client._files.folders import has_own_code, site_workspace
 from fedjob_client._gpu import requested_gpus
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
@@ -55,7 +55,7 @@ from fedjob_protocol.wire import printable
 MODULE: Final = "fedjob_client"
 MEMBER_MODULES: Final = (
     *CLIENT_MODULES,
-    "fedjob_client._datasets.reading.preloaded",
+    "fedjob_workloads._tables.reading.preloaded",
     "cryptography.hazmat.backends.openssl",
     "encodings.cp437",
     "encodings.utf_8_sig",

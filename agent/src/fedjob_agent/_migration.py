@@ -10,14 +10,13 @@ from contextlib import closing, suppress
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._folder import FORMAT, AgentFolder
 from fedjob_agent._results import has_any_result
-
-from fedjob_client._datasets.cohort_state import read_state
-from fedjob_client._tables.strict import studies
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.jobs import JobState
-from fedjob_protocol._schemas.study_parameters import STUDY
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._studies.schemas.study_parameters import STUDY
+from fedjob_workloads._tables.cohort.state import read_state
+from fedjob_workloads._tables.strict import studies
 
 
 def migrate(folder: AgentFolder) -> None:

@@ -3,9 +3,9 @@
 from contextlib import suppress
 from typing import Final
 
-from fedjob_agent._folder import AgentFolder, read_record, write_record
 from pydantic import AwareDatetime
 
+from fedjob_agent._folder import AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import Answer

@@ -11,7 +11,6 @@ import secrets
 from pathlib import Path
 
 from fedjob_agent._folder import AgentFolder
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy.identities import IdentityKey
 from fedjob_protocol._storage.durable import write_durably

@@ -4,7 +4,6 @@ from collections.abc import Collection
 from pathlib import Path
 
 from fedjob_agent._policy.early_audit_lines import inferred_outputs
-
 from fedjob_client._policy.audit import AuditReader, Entry
 
 

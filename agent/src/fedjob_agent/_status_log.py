@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from typing import Final
 
 from fedjob_agent._link import DismissedError
-
 from fedjob_client.errors import ClientError
 from fedjob_protocol.wire import printable
 

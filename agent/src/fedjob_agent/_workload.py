@@ -11,16 +11,15 @@ from pathlib import Path
 from typing import Any, ClassVar, Protocol, TypeAlias
 
 from fedjob_agent._folder import AgentFolder
-
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
-from fedjob_client._tables.prediction import predict_rows, read_rows
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
+from fedjob_workloads._tables.site.prediction import predict_rows, read_rows
 
 Predictions: TypeAlias = tuple[Iterator[list[Any]], list[str]]
 """The lines of a table of predictions, beginning with its header, and notes on the inputs."""

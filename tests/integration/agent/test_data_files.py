@@ -3,10 +3,10 @@
 import asyncio
 
 import pytest
+
 from fedjob_agent._link import open_link
 from fedjob_agent._loop import Agent
 from fedjob_agent._offer.editing import PolicyEditor
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes
 from fedjob_protocol._runtime.concurrency import background

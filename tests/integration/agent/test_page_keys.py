@@ -1,7 +1,6 @@
 """The steward's page asks for the same consent as `confirm`."""
 
 from fedjob_agent._page.running import page_url, serving_steward
-
 from tests.unit.client.federation.page.test_server import get, post
 
 

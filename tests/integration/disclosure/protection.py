@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from fedjob_client._program.project import screening
-from fedjob_client._tables.pooled.judge import judge
-from fedjob_client._tables.pooled.ledger import Ledger
 from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
+from fedjob_workloads._tables.pooled.judge import judge
+from fedjob_workloads._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.project import screening
 from tests.integration.disclosure.patients import patients
 from tests.support.disclosure.search import HUB, Leak, leaks
 

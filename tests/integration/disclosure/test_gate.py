@@ -5,16 +5,13 @@ from dataclasses import dataclass, replace
 import numpy as np
 import pandas as pd
 import pytest
-from fedjob_agent._member.auditor import Auditor
 
+from fedjob_agent._member.auditor import Auditor
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.terms import site_consents
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.tree import column
-from fedjob_protocol._schemas.study_inputs import plan_inputs
-from fedjob_protocol._schemas.study_outline import InputOutline
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.algorithm import Study
@@ -27,8 +24,11 @@ from fedjob_workloads._studies.regression import glm
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.schemas.study_inputs import plan_inputs
+from fedjob_workloads._studies.schemas.study_outline import InputOutline
 from fedjob_workloads._studies.site import table as site_table
 from fedjob_workloads._studies.site.project import route
+from fedjob_workloads._tables.formula.tree import column
 from tests.integration.disclosure.patients import patients
 from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject

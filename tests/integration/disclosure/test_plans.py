@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from fedjob_protocol._schemas.withheld import of_model
+from fedjob_workloads._studies.schemas.withheld import of_model
 from fedjob_workloads._studies.site.project import lists, treatment_columns
 from tests.integration.disclosure.patients import patients, with_women
 from tests.integration.disclosure.protection import VICTIM

@@ -5,12 +5,12 @@ import pytest
 from scipy.optimize import brentq
 from scipy.special import expit
 
-from fedjob_client._cohort import analyses
-from fedjob_client._tables.pooled import by_site
-from fedjob_client._tables.pooled.counting import PooledCount
-from fedjob_client._tables.pooled.trial import Trial
-from fedjob_client._tables.site_table import SiteTable
 from fedjob_protocol._numerics.sums import from_fixed
+from fedjob_workloads._tables.cohort import analyses
+from fedjob_workloads._tables.pooled import by_site
+from fedjob_workloads._tables.pooled.counting import PooledCount
+from fedjob_workloads._tables.pooled.trial import Trial
+from fedjob_workloads._tables.site.site_table import SiteTable
 from tests.integration.disclosure.patients import patients, with_women
 from tests.integration.disclosure.protection import MARKER, VICTIM
 from tests.support.disclosure.project import LocalProject

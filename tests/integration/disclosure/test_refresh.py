@@ -3,7 +3,7 @@
 import pandas as pd
 import pytest
 
-from fedjob_client._program.project import screening
+from fedjob_workloads._tables.project import screening
 from tests.integration.disclosure.patients import patients
 from tests.support.disclosure.project import LocalProject
 from tests.support.disclosure.search import leaks

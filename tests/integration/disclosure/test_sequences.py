@@ -7,9 +7,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_client._program.project import screening
-from fedjob_client._tables.pooled.judge import judge
-from fedjob_client._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.pooled.judge import judge
+from fedjob_workloads._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.project import screening
 from tests.integration.disclosure.patients import patients, with_women
 from tests.support.disclosure.project import LocalProject
 from tests.support.disclosure.search import few_rows, leaks

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from fedjob_client.testing import simulate
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
 from fedjob_workloads._studies.site import withholding
 from fedjob_workloads._studies.site.strict_rules import StrictRules
 from fedjob_workloads._studies.table_one.samples import Samples

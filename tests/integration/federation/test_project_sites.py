@@ -1,10 +1,10 @@
 """A site's decisions on a project hold in a federation of real processes, also without its hub."""
 
 import pytest
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._projects.cohorts import has_rows
 
 from fedjob._errors import FedjobError
+from fedjob_agent._folder import AgentFolder
+from fedjob_agent._projects.cohorts import has_rows
 from tests.support.federations import SITES
 from tests.support.projects import made_up_files, served_project
 

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob._page.federation import page_of
-from fedjob_client._tables.strict.history import FILE as HISTORY_FILE
+from fedjob_workloads._tables.strict.history import FILE as HISTORY_FILE
 from tests.integration.federation.jobs import training, waiting_message
 from tests.support.federations import confirm
 

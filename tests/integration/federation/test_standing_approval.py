@@ -4,9 +4,9 @@ import json
 
 import pytest
 import yaml
+
 from fedjob_agent._approval.review import Review
 from fedjob_agent._folder import AgentFolder
-
 from tests.integration.federation.jobs import training
 from tests.support.federations import at_each, confirm
 from tests.support.repository import ROOT

@@ -9,17 +9,13 @@ from typing import NamedTuple
 from unittest import mock
 
 import numpy as np
-from fedjob_agent._policy.policy_file import read_site
 
 import fedjob
-from fedjob_client._cohort import changes
-from fedjob_client._cohort.program import outcome_json
-from fedjob_client._datasets.reading.frozen import load_cohort
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import Mandate, ProjectMandate
 from fedjob_client._policy.policy import SecureRule
-from fedjob_client._program.project.gate import ProjectGate
 from fedjob_client._program.service import load_job
 from fedjob_client._secure.job import site_identity
 from fedjob_client._tasks.answering_site import AnsweringSite
@@ -34,16 +30,20 @@ from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._statistics.interface import SCHEMA, Inquiry, with_findings
 from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening
-from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_protocol.algorithms import Totals
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._tables.cohort import changes
+from fedjob_workloads._tables.cohort.program import outcome_json
+from fedjob_workloads._tables.project.gate import ProjectGate
+from fedjob_workloads._tables.reading.frozen import load_cohort
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 
 KEY = f"ed25519:{'0' * 64}"
 MAX_ROUNDS = 200

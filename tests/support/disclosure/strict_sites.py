@@ -9,11 +9,9 @@ from collections import defaultdict
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+import fedjob
 from fedjob_agent._checks.member import disclosures
 from fedjob_agent._policy.policy_file import read_site
-
-import fedjob
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.answering_site import AnsweringSite
@@ -25,14 +23,15 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._statistics.interface import BLINDED, SCHEMA, Inquiry
-from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._survey.totals import pool_totals, survey_layout
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord, StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
+from fedjob_workloads._tables.survey.totals import pool_totals, survey_layout
 from tests.support.disclosure.project import MAX_ROUNDS, Analysis, Exchange, run_recorded
 
 

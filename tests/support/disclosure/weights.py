@@ -12,9 +12,9 @@ from unittest import mock
 import numpy as np
 import pandas as pd
 
-from fedjob_client._datasets.reading import frozen
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_workloads._studies.site import table as study_table
+from fedjob_workloads._tables.reading import frozen
+from fedjob_workloads._tables.reading.reader import read_table
 
 ROUNDING = 1e-10
 """The share of a sum's size, or of its change, that may be only rounding."""

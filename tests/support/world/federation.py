@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from fedjob_agent._member.approved_tasks import task_problems
 from starlette.datastructures import Headers
 
+from fedjob_agent._member.approved_tasks import task_problems
 from fedjob_client._policy.mandate import Mandate
 from fedjob_operator._adapters.hub import HttpHub
 from fedjob_operator._api.resolve import layout, sites_of

@@ -4,9 +4,9 @@ import ast
 
 import pytest
 
-from fedjob_protocol._schemas import families
-from fedjob_protocol._schemas.family_table import FAMILIES
 from fedjob_workloads._studies.regression.links import LINKS
+from fedjob_workloads._studies.schemas import families
+from fedjob_workloads._studies.schemas.family_table import FAMILIES
 from tests.support.repository import ROOT
 
 CONSTANTS = {name for name, value in vars(families).items() if isinstance(value, str) and value in FAMILIES}

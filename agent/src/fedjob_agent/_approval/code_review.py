@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterator
 
 from fedjob_agent._approval.description import reach_of_code
-
 from fedjob_client._policy.job_code import code_files, outline, write_files
 from fedjob_client._policy.mandate import Mandate
 from fedjob_protocol._user_code.imports import ImportCertainty

@@ -14,10 +14,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Parameter
+
 from fedjob_agent._approval.standing_limits import MEANING, read_limits
 from fedjob_agent._options import FolderOptions
 from fedjob_agent._terminal import require_consent, say
-
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import escape_unencodable_output

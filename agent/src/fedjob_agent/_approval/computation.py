@@ -9,8 +9,6 @@ from typing import Final
 
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
 from fedjob_agent._screen import literal
-
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.job_columns import column_filter, fixed_columns, named_columns
 from fedjob_client._policy.mandate import Mandate
@@ -27,6 +25,7 @@ from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.reading.keys import name_key
 
 _WORDED_OF_SCOPE: Final = (
     *("config", "sites", "minSites", "isSampled", "otherClients", "rounds", "evaluates", "initFrom"),

@@ -10,19 +10,18 @@ from typing import Final
 from fedjob_agent._approval.listed import stored_analysis
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._screen import Section, literal
-
-from fedjob_client._cohort.orders import source_of
-from fedjob_client._cohort.source import SourceTable
-from fedjob_client._datasets.cohort_state import read_state
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.frozen import load_cohort
-from fedjob_client._datasets.reading.table import Table
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.workload import NamedAnalysis, parts_with_formulas
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula.tree import column
+from fedjob_workloads._tables.cohort.orders import source_of
+from fedjob_workloads._tables.cohort.source import SourceTable
+from fedjob_workloads._tables.cohort.state import read_state
+from fedjob_workloads._tables.formula.tree import column
+from fedjob_workloads._tables.reading.frozen import load_cohort
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.workload import NamedAnalysis, parts_with_formulas
 
 _TITLE: Final = "The conditions of all analyses, side by side"
 _MEANING: Final = (

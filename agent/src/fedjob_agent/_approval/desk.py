@@ -20,7 +20,6 @@ from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.requests import use_request
 from fedjob_agent._results import has_any_result, has_results
 from fedjob_agent._trust import KeyTrust
-
 from fedjob_client._policy.mandate import Mandate, state_name
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError

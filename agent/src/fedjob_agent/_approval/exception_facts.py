@@ -6,21 +6,20 @@ This module reads the project's cohort, and so imports NumPy.
 from collections.abc import Iterator
 
 from fedjob_agent._screen import literal
-
-from fedjob_client._datasets.cohort_state import epoch_of
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.frozen import load_cohort
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory, stored_safely
-from fedjob_client._tables.pooled.ledger import Ledger
-from fedjob_client._tables.pooled.leverage import LeverageTest
-from fedjob_client._tables.pooled.own_groups import OwnGroup, smallest_difference, smallest_group
-from fedjob_client._tables.pooled.submission import CohortRows, Submission
-from fedjob_client._tables.workload import cohort_rows, trainer_part_of
 from fedjob_protocol._numerics.patients import count_patients
+from fedjob_workloads._tables.cohort.state import epoch_of
+from fedjob_workloads._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.pooled.leverage import LeverageTest
+from fedjob_workloads._tables.pooled.own_groups import OwnGroup, smallest_difference, smallest_group
+from fedjob_workloads._tables.pooled.submission import CohortRows, Submission
+from fedjob_workloads._tables.reading.frozen import load_cohort
+from fedjob_workloads._tables.site.workload import cohort_rows, trainer_part_of
 
 
 def exception_facts(policy: SitePolicy, mandate: Mandate) -> list[str]:

@@ -10,7 +10,6 @@ from contextlib import suppress
 from fedjob_agent._approval.records import Approval, JobRecord, JobStore
 from fedjob_agent._policy.listed import listed_in_policy
 from fedjob_agent._policy.member_refusal import read_refusal
-
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory

@@ -11,10 +11,10 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, Self
 
-from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
-from fedjob_agent._policy.data_files import file_version
 from pydantic import AwareDatetime, Field, ValidationError
 
+from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
+from fedjob_agent._policy.data_files import file_version
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.mandate import STATE_PREFIX, Mandate
 from fedjob_client.errors import RefusedError, SettingsError

@@ -41,7 +41,6 @@ from fedjob_agent._policy.member_refusal import remove_refusal
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.review import ProjectReview, lists_new_analyses
 from fedjob_agent._screen import Screen, section, section_lines
-
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from fedjob_agent._approval.records import JobRecord, JobStore
-
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.job_scope import JobScope

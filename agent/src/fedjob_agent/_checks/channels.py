@@ -8,7 +8,6 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client._training.training import checked_params
 from fedjob_client._training.wrappers import table_of
@@ -23,6 +22,7 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 
 
 def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:

@@ -14,9 +14,6 @@ from typing import Final
 from fedjob_agent._checks.channels import channel_lines
 from fedjob_agent._checks.spending import Plan, read_plan, spending
 from fedjob_agent._member.sends import evaluation_refusal, permitted_facts
-
-from fedjob_client._checks.rehearsal import rehearse
-from fedjob_client._checks.survey_lines import summary_lines
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._files.folders import has_own_code, in_copy, site_workspace, trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
@@ -24,10 +21,6 @@ from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.records import record_demand
 from fedjob_client._program.service import load_job
-from fedjob_client._program.strict import guard_rows
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.statistics import summarise
-from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import table_of
@@ -41,6 +34,12 @@ from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.config import ClientConfig, Device
+from fedjob_workloads._tables.checks.rehearsal import rehearse
+from fedjob_workloads._tables.checks.survey_lines import summary_lines
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.site.statistics import summarise
+from fedjob_workloads._tables.site.workload import trainer_part_of
+from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 NOT_TRIED: Final = "The job was not tried, since its trainer or algorithm runs only in its training pod."
 

@@ -14,10 +14,10 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final
 
-from fedjob_agent._member.auditor import NO_JOB, asked_subject
 from pydantic import ValidationError
 from starlette.routing import compile_path
 
+from fedjob_agent._member.auditor import NO_JOB, asked_subject
 from fedjob_client._policy.audit import Proof, TaskKind
 from fedjob_client._policy.outgoing import OTHER, Outgoing, round_task
 from fedjob_protocol._codes import routes

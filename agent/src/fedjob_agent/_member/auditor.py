@@ -16,7 +16,6 @@ from typing import Any, Final
 
 from fedjob_agent._member.sends import permitted_facts
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
-
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._policy.examples import TEXT_COLUMNS
@@ -24,8 +23,6 @@ from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
-from fedjob_client._tables.trainer import awaits_clearance
-from fedjob_client._tables.workload import trainer_part_of
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_client._training.wrappers import current_preparation, table_of
 from fedjob_protocol._federation.job_scope import JobScope
@@ -36,6 +33,8 @@ from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.site.trainer import awaits_clearance
+from fedjob_workloads._tables.site.workload import trainer_part_of
 
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100

@@ -11,20 +11,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
-from fedjob_agent._member.pending_rows import PendingRows
-from fedjob_agent._member.refusal_reporter import JobInUseError
-from fedjob_agent._member.task_history import TaskHistory
 from filelock import FileLock, Timeout
 from typing_extensions import override
 
+from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
+from fedjob_agent._member.refusal_reporter import JobInUseError
+from fedjob_agent._member.task_history import TaskHistory
 from fedjob_client._files.folders import enter_workspace
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_code import code_files, write_files
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._program.project.gate import ProjectGate
 from fedjob_client._tasks.work import Respondent, Work
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.wrappers import table_of
@@ -40,6 +38,8 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Query
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.project.gate import ProjectGate
+from fedjob_workloads._tables.strict.pending_rows import PendingRows
 
 MAX_PROBLEM: Final = 600
 """The most characters of a difference that a refusal quotes."""

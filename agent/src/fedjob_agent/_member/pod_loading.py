@@ -5,12 +5,12 @@ from functools import partial
 from typing import cast
 
 import yaml
+from typing_extensions import override
+
 from fedjob_agent._pods.kubernetes.launcher import launcher_for
 from fedjob_agent._pods.stand_in import StandIn, ToldMeaning
 from fedjob_agent._pods.training_pod import TrainingPod
 from fedjob_agent._pods.work import take_facts
-from typing_extensions import override
-
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._lifecycle.keeper import StateSettings
 from fedjob_client._lifecycle.loaded import Loaded

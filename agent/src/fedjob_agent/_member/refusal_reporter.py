@@ -10,7 +10,6 @@ from typing import Final
 
 from fedjob_agent._policy.data_files import data_version
 from fedjob_agent._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, remove_refusal, write_refusal
-
 from fedjob_client._differential.errors import LedgerError
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.outgoing import Outgoing

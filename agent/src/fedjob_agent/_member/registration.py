@@ -15,11 +15,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from fedjob_agent._member.answers import undelivered
 from pydantic import BaseModel, ValidationError
 from starlette.types import ASGIApp, Message
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_after_delay
 
+from fedjob_agent._member.answers import undelivered
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.locks import first_value
 from fedjob_client._policy.outgoing import Outgoing

@@ -16,11 +16,8 @@ from fedjob_agent._offer.changes import dotted_key
 from fedjob_agent._offer.profiles import FileProfile
 from fedjob_agent._offer.row_counts import published_rows
 from fedjob_agent._offer.warnings import DataWarnings, in_policy_terms
-from fedjob_agent._offer.withholding import without_personal_values
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.placement import pod_warnings
-
-from fedjob_client._datasets.reading.terms import CONTENTS
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.offers import EXAMPLES
 from fedjob_client._policy.pod_settings import read_pod_settings
@@ -29,6 +26,8 @@ from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, O
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.offering.withholding import without_personal_values
+from fedjob_workloads._tables.reading.terms import CONTENTS
 
 _CONSENTS: Final = {
     "allowSmallGroups": "use groups so small that single rows can show",

@@ -21,9 +21,7 @@ from fedjob_agent._offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_agent._offer.warnings import description, in_policy_terms
 from fedjob_agent._offer.yaml_text import Document, is_offer, rewritten
 from fedjob_agent._policy.policy_file import check_record_rules, edited_policy, parse_policy
-
 from fedjob_client._datasets.database_urls import source_problem
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.offers import (
     EXAMPLES,
@@ -41,6 +39,7 @@ from fedjob_protocol._registry.builtin import MODEL_TRAITS, WORKLOAD_OF_MODEL
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
+from fedjob_workloads._tables.reading.keys import name_key
 
 _WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 

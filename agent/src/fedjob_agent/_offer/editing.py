@@ -23,13 +23,12 @@ from fedjob_agent._offer.warnings import DataWarnings, in_policy_terms
 from fedjob_agent._offer.yaml_text import comments, is_offer, rewritten
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.policy_file import read_document
-
-from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, DataError, SettingsError
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 
 class PolicyEditor:

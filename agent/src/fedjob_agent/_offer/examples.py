@@ -12,7 +12,6 @@ from typing import Final
 from fedjob_agent._offer.changes import Change, dotted_key
 from fedjob_agent._offer.profiles import FileProfile
 from fedjob_agent._offer.yaml_text import Document
-
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.offers import EXAMPLES, declared_format, is_parquet_folder, set_parameters
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy

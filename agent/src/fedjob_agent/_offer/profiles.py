@@ -11,13 +11,13 @@ from pydantic import TypeAdapter
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.reader_process import ask_reader
-from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.columns import column_terms, listed_kinds
 from fedjob_client._policy.offers import CSV, declared_format, has_examples
 from fedjob_client._policy.policy import SitePolicy, query_of
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
+from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 NPZ: Final = "npz"
 READING_SECONDS: Final = 1800.0
@@ -141,6 +141,6 @@ def _is_readable(policy: SitePolicy, name: str) -> bool:
 def _in_child(queries: dict[str, FileQuery]) -> bytes:
     """Return the profiles as JSON. If the child process fails, each profile has that as its problem."""
     try:
-        return ask_reader(f"{__package__}.profiling", QUERIES.dump_json(queries), READING_SECONDS)
+        return ask_reader("fedjob_workloads._tables.offering.profiling", QUERIES.dump_json(queries), READING_SECONDS)
     except DataError as error:
         return PROFILES.dump_json(dict.fromkeys(queries, FileProfile(problem=f"the file cannot be read: {error}")))

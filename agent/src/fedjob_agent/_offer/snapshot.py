@@ -11,7 +11,6 @@ from typing import Final
 
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._policy.data_files import data_version
-
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import SiteOffer
 

@@ -14,10 +14,7 @@ from typing import Any
 
 from fedjob_agent._offer.changes import dotted_key
 from fedjob_agent._offer.profiles import ColumnProfile, FileProfile, min_cell
-from fedjob_agent._offer.withholding import patient_warnings
 from fedjob_agent._offer.yaml_text import flow
-
-from fedjob_client._datasets.reading.keys import name_key, value_key
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
 from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_built_in, set_parameters
@@ -25,6 +22,8 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
+from fedjob_workloads._tables.offering.withholding import patient_warnings
+from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 
 def in_policy_terms(message: str, name: str) -> str:

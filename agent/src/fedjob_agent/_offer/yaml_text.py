@@ -14,8 +14,9 @@ from itertools import pairwise
 from typing import Any, TypeAlias
 
 import yaml
-from fedjob_agent._policy.policy_file import PolicyLoader, parse_policy
 from typing_extensions import override
+
+from fedjob_agent._policy.policy_file import PolicyLoader, parse_policy
 
 Document: TypeAlias = dict[Any, Any]
 """The content of a policy's file."""

@@ -15,7 +15,6 @@ from fedjob_agent._page.screens import job_screen, project_screen, screen_versio
 from fedjob_agent._page.views import job_record
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._screen import Screen
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 

@@ -20,7 +20,6 @@ from fedjob_agent._policy.setting_lines import setting_lines
 from fedjob_agent._projects.cohorts import watched_files
 from fedjob_agent._screen import literal
 from fedjob_agent._status_log import StatusLog
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol.wire import Answer, printable

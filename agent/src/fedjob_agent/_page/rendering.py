@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._outage import outage_warning
 from fedjob_agent._page.forms import Fields, Outcome
-
 from fedjob_protocol.wire import printable_lines
 
 if TYPE_CHECKING:

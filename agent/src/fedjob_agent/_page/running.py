@@ -12,7 +12,6 @@ from fedjob_agent._page.address import PageAddress, read_address, write_address
 from fedjob_agent._page.notifications import notify_until
 from fedjob_agent._page.server import StewardServer
 from fedjob_agent._terminal import say
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._http.loopback import HOST
 

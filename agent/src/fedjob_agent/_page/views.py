@@ -17,7 +17,6 @@ from fedjob_agent._page.screens import job_screen, project_screen, screen_versio
 from fedjob_agent._page.waiting import pending_decisions
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._results import RESULTS
-
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote

@@ -7,7 +7,6 @@ from typing import Any, Literal
 from fedjob_agent._approval.assessment import UNLISTED
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.records import ProjectStore
-
 from fedjob_protocol._federation.jobs import JobState, Verdict
 
 

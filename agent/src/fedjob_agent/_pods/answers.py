@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Final
 
 import numpy as np
+
 from fedjob_agent._pods.failures import SEE_LOG, invalid_answer
 from fedjob_agent._pods.stand_in import without_names
-
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome
 from fedjob_client._policy.policy import SitePolicy

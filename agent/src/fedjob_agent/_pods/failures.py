@@ -10,7 +10,6 @@ from collections.abc import Collection
 from typing import Final
 
 from fedjob_agent._pods.launcher import Ending
-
 from fedjob_client._pods.messages import Failure
 from fedjob_client.errors import ClientError, ColumnError, RefusedError, _MisuseError
 from fedjob_protocol._codes.errors import shortened

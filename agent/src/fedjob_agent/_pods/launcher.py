@@ -5,7 +5,6 @@ from enum import Enum, auto
 from typing import Protocol, TypeAlias
 
 from fedjob_agent._policy.member_wait import MemberWait
-
 from fedjob_client._pods.link import Link
 
 Watch: TypeAlias = Callable[[MemberWait | None], None]

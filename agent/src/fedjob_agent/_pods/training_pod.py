@@ -15,7 +15,6 @@ from fedjob_agent._pods.conversation import TICK_SECONDS, Call, Conversation
 from fedjob_agent._pods.failures import crash_error, error_of, invalid_answer
 from fedjob_agent._pods.launcher import Ending, Launcher
 from fedjob_agent._policy.member_wait import MemberWait, is_room_wanted, store_wait
-
 from fedjob_client._pods.link import FrameError, LinkError
 from fedjob_client._pods.messages import Facts, Load, Outcome, Step
 from fedjob_client._pods.state import StoredState

@@ -7,12 +7,12 @@ answer. The survey needs no trainer, so it stays here.
 import logging
 from dataclasses import dataclass, replace
 
+from typing_extensions import override
+
 from fedjob_agent._pods import answers
 from fedjob_agent._pods.conversation import Call
 from fedjob_agent._pods.failures import invalid_answer
 from fedjob_agent._pods.training_pod import TrainingPod
-from typing_extensions import override
-
 from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.records import NoisyUpdate
@@ -21,8 +21,6 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome, Step
 from fedjob_client._pods.pod_job import NOWHERE
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.preprocessing import continued
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import budget_of
@@ -37,6 +35,8 @@ from fedjob_protocol._privacy.accountant import record_steps
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._tables.site.preprocessing import continued
+from fedjob_workloads._tables.site.trainer import prepare
 
 _log = logging.getLogger(__name__)
 

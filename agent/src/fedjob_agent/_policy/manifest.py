@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_agent._policy.listed import check_listed
-from fedjob_agent._policy.placement import pods_for
 from pydantic import Field, ValidationError, model_validator
 
+from fedjob_agent._policy.listed import check_listed
+from fedjob_agent._policy.placement import pods_for
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, with_image

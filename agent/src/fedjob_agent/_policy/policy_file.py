@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
-from fedjob_agent._policy.data_files import is_absent_path
 from pydantic import ValidationError
 from typing_extensions import override
 
+from fedjob_agent._policy.data_files import is_absent_path
 from fedjob_client._datasets.database_urls import is_database_url, source_problem
 from fedjob_client._datasets.parameters import describe, read_parameters
 from fedjob_client._policy.base_list import ListedBase

@@ -8,6 +8,8 @@ import logging
 import shutil
 from collections.abc import Sequence
 
+from pydantic import ValidationError
+
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.cohorts import audit_removals
 from fedjob_agent._projects.ending import enforce_end
@@ -15,15 +17,13 @@ from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_agent._projects.verdicts import decision_on
 from fedjob_agent._projects.warnings import other_sites_with_overlap, project_warnings
 from fedjob_agent._status_log import StatusLog
-from pydantic import ValidationError
-
-from fedjob_client._cohort.changes import finish_withdrawals
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import Project, ProjectDecision, ProjectNotice
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._tables.cohort.changes import finish_withdrawals
 
 
 class ProjectDesk:

@@ -5,12 +5,12 @@ The end is stored first, which stops the project's jobs. So a crash leaves only 
 
 from contextlib import suppress
 
-from fedjob_agent._projects.cohorts import freezing_lock, has_rows
-from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from filelock import Timeout
 
-from fedjob_client._cohort import changes
+from fedjob_agent._projects.cohorts import freezing_lock, has_rows
+from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._tables.cohort import changes
 
 
 def enforce_end(store: ProjectStore, name: str) -> None:

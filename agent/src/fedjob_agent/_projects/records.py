@@ -10,9 +10,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
 from pydantic import AwareDatetime
 
+from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.projects import Project, ProjectDecision, ProjectNotice
 from fedjob_protocol.wire import Answer, Sha256Digest

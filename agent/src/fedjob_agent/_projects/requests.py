@@ -11,8 +11,6 @@ from typing import Final
 from fedjob_agent._projects.cohorts import cohort_version
 from fedjob_agent._projects.records import ProjectRecord, ProjectStore, UsedRequest
 from fedjob_agent._projects.verdicts import not_approved, obstacle_to_work
-
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._policy.job_columns import named_columns
 from fedjob_client._policy.mandate import ProjectMandate
 from fedjob_client._policy.policy import SitePolicy
@@ -25,6 +23,7 @@ from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._privacy.identities import is_signed_by
 from fedjob_protocol._privacy.settings import MIN_PARTIES, secure_aggregation
 from fedjob_protocol._registry.workloads import workloads_of
+from fedjob_workloads._tables.reading.keys import name_key
 
 CLOCK_TOLERANCE: Final = timedelta(days=1)
 """How far a researcher's clock may be ahead of the site's."""

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from filelock import Timeout
+
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._person import checked_reason, user_name, whole_digest
 from fedjob_agent._projects import cohorts
@@ -23,15 +25,13 @@ from fedjob_agent._projects.records import (
 from fedjob_agent._projects.verdicts import decision_on, obstacle_to_approval
 from fedjob_agent._projects.warnings import project_warnings
 from fedjob_agent._screen import Screen, Section, literal, section, section_lines
-from filelock import Timeout
-
-from fedjob_client._cohort.changes import delete, freeze, resume
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._tables.cohort.changes import delete, freeze, resume
 
 
 class ProjectReview:

@@ -8,7 +8,6 @@ from typing import Final
 
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._projects.records import ProjectRecord
-
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.projects import Project
 

@@ -17,7 +17,6 @@ from typing import Final
 from fedjob_agent._policy.setting_lines import setting_lines
 from fedjob_agent._service import EXIT_DISMISSED
 from fedjob_agent._service.variables import ENVIRONMENT_FILE
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE
 from fedjob_protocol._runtime.system import UTF8_STREAMS

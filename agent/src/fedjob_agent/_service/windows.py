@@ -12,7 +12,6 @@ from typing import Final
 
 from fedjob_agent._service.supervisor import LOG_FILE, VARIABLES_FILE
 from fedjob_agent._service.variables import ENVIRONMENT_FILE, kept_variables, omitted_names
-
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._storage.durable import write_durably

@@ -10,10 +10,10 @@ from fedjob._errors import UsageError
 from fedjob_operator._api.problems import field_names
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.requests import MAX_EXCEPTION
-from fedjob_protocol._formula.unsupported import refusal_of_settings
 from fedjob_protocol._registry.builtin import DATA_SETS
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.summary import TABLE
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.formula.unsupported import refusal_of_settings
 
 _COMMON: Final = ("by", "subset", "model", "positive", "robust", "sites", "privacy", "clients", "dir")
 _COMMON_IN_PROJECT: Final = ("by", "subset", "model", "positive", "describe", "exception", "timeout")

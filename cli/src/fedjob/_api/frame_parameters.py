@@ -17,13 +17,13 @@ from fedjob._api.frame_converter import PlainFrame, logical_error
 from fedjob._errors import DataError
 from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.tree import FormulaError, Node
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 MAX_CODES: Final = 50
 """With more categories, a column that no formula names may be an id, and the reader decides."""

@@ -32,7 +32,6 @@ from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document, job_document, read_document
-from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.request import Draft, ExamplesRequest, TablesRequest
 from fedjob._manifest.trial import run_trial
 from fedjob._manifest.workload import drafting_of
@@ -42,16 +41,17 @@ from fedjob._results.partition import class_count, count_readable, draw, padded
 from fedjob._results.privacy_forecast import Forecast, forecast
 from fedjob._results.review import review
 from fedjob._results.source import source_of
-from fedjob._results.survey import findings, survey_rows
 from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.resolve import federation_of, lacks_sites, num_clients, scripts_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
 from fedjob_protocol._registry.builtin import DATA_SETS
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._tables.drafting.rehearsal import rehearse
+from fedjob_workloads._tables.drafting.survey_lines import findings, survey_rows
 
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 

@@ -18,16 +18,16 @@ from fedjob._local.processes import module_command
 from fedjob._manifest import coverage
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest, with_layout
-from fedjob._manifest.rehearsal import rehearse
 from fedjob._manifest.traits import probed
 from fedjob._manifest.trial import check_index, run_trial, trial_settings
 from fedjob._manifest.validation import TRIAL
 from fedjob._results.review import UNCHECKED_CATALOGUE, review
-from fedjob._results.survey import contents, findings
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_group, indexed_title
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._tables.drafting.rehearsal import rehearse
+from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster

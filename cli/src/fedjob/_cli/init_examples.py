@@ -22,8 +22,8 @@ from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.draft import draft_examples
 from fedjob._manifest.request import ExamplesRequest, OfferedExamplesRequest
 from fedjob._manifest.writing import manifest_text
-from fedjob._results.survey import contents, findings
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 _COLUMN_OPTIONS: Final = ("text", "label", "group")
 _USAGES: Final = {rf"parameters\.{name}\b": f"--{name} COLUMN" for name in _COLUMN_OPTIONS}

@@ -22,8 +22,8 @@ from fedjob._manifest.draft import draft_tables
 from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import site_of
 from fedjob._manifest.writing import manifest_text
-from fedjob._results.survey import contents, findings
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
+from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster

@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from fedjob_protocol._survey.warnings import CHECK_UNIT, RECODE
+from fedjob_workloads._tables.survey.warnings import CHECK_UNIT, RECODE
 
 _SUBJECT: Final = re.compile(r"""(?:(?P<sites>[^:'"]+): )?.*?(?:column|label) (['"])(?P<column>.+?)\2""")
 """Finds the sites, if any, and the column in a warning such as ``north, south: column 'crp' …``."""

@@ -5,7 +5,7 @@ from pathlib import Path
 from fedjob._api.job import Job
 from fedjob._cli.output import answer
 from fedjob._errors import EXIT_FAILED, FedjobError
-from fedjob._results.survey import contents, data_set_of, findings
+from fedjob_workloads._tables.drafting.survey_lines import contents, data_set_of, findings
 
 
 def show_survey(file: Path, overrides: tuple[str, ...]) -> int:

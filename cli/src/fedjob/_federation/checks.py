@@ -9,8 +9,6 @@ from collections.abc import Iterable, Sequence
 
 from fedjob._cluster.code.packing import sendable_to_sites
 from fedjob._errors import ManifestError
-from fedjob._federation.class_checks import class_errors, class_warnings
-from fedjob._federation.column_checks import column_errors, column_warnings
 from fedjob._federation.findings import MAX_NAMED, Findings, finding_lines
 from fedjob._federation.policy_checks import refusals, roster_refusal, sum_refusals
 from fedjob._local.code import Code
@@ -32,6 +30,8 @@ from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._policy.script_commands import listed_entry
 from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_workloads._tables.catalogue.class_checks import class_errors, class_warnings
+from fedjob_workloads._tables.catalogue.column_checks import column_errors, column_warnings
 
 
 class CatalogueComparison:

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from fedjob._errors import UsageError
-from fedjob._federation.offered_values import all_values
 from fedjob._manifest.request import Offers
 from fedjob_operator._api.resolve import algorithm_name, project_of, sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -19,6 +18,7 @@ from fedjob_protocol._federation.projects import COORDINATOR, Project
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._registry.workloads import workloads_of
 from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._tables.catalogue.offered_values import all_values
 
 if TYPE_CHECKING:
     from fedjob._federation.hub import Hub

@@ -14,8 +14,6 @@ from pydantic.alias_generators import to_snake
 
 from fedjob._errors import ManifestError, UsageError
 from fedjob._manifest.checks import check_objects
-from fedjob._manifest.label_draft import draft_for_label
-from fedjob._manifest.proposals import with_proposals, without_personal
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
 from fedjob._manifest.site_names import group_names, has_duplicates, site_of, valid_name
@@ -25,6 +23,8 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._validation.rules import local_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_workloads._tables.drafting.label_draft import draft_for_label
+from fedjob_workloads._tables.drafting.proposals import with_proposals, without_personal
 
 
 def draft_tables(request: TablesRequest) -> Draft:

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fedjob._local.locations import Location
-from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._tables.summary import TABLE
+from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 Offers: TypeAlias = Mapping[str, SiteOffer | None]
 """The offer of each site of a federation; ``None`` for a site that has yet to join."""

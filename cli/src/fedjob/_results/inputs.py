@@ -179,7 +179,7 @@ def _parse_table(path: Location, raw: bytes) -> list[Any]:
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         copy = Path(scratch) / "inputs"  # the path may be a pipe
         copy.write_bytes(raw)
-        process = run_module("fedjob_client._datasets.csv_inputs", str(copy), folder=Path(), task="reading the inputs")
+        process = run_module("fedjob_workloads._tables.csv.inputs", str(copy), folder=Path(), task="reading the inputs")
     if process.returncode:
         raise _unusable(path, process.stderr)
     return list(json.loads(process.stdout))

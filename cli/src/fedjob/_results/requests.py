@@ -81,7 +81,9 @@ def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
             copy.write_bytes(raw)  # the path may be a pipe
         arguments = (str(copy), Path(path).name)
         text = json.dumps(parameters)
-        done = run_module("fedjob_client._checks.texts", *arguments, folder=Path(), task="reading the texts", text=text)
+        done = run_module(
+            "fedjob_workloads._tables.checks.texts", *arguments, folder=Path(), task="reading the texts", text=text
+        )
     if done.returncode:
         raise UsageError(done.stderr)
     return list(json.loads(done.stdout))

@@ -46,10 +46,10 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.averaging import Averaging, as_algorithm
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
-from fedjob_protocol._survey.confounding import confounded
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.strategies.strategy import Strategy
+from fedjob_workloads._tables.survey.confounding import confounded
 
 FINGERPRINT: Final = {
     "aggregator": __version__,

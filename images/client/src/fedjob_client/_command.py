@@ -15,6 +15,8 @@ from typing import Annotated, NoReturn
 
 from cyclopts import App, Parameter
 from cyclopts.types import Directory, ExistingFile
+from filelock import FileLock, Timeout
+
 from fedjob_agent import _commands as agent_commands
 from fedjob_agent._approval import commands as approval_commands
 from fedjob_agent._help import WITHOUT_COMMAND, group_by_task
@@ -25,15 +27,12 @@ from fedjob_agent._policy.algorithms import with_algorithms
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.manifest import UnlistedError, decisions
 from fedjob_agent._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
-from filelock import FileLock, Timeout
-
 from fedjob_client._files.folders import enter_workspace
 from fedjob_client._policy.job_policy import mandate_of, need_of_agent
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.policy import NO_SITE, SitePolicy
 from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._program.code import with_code, with_dockerfile
-from fedjob_client._tables.without_pandas import hide_pandas
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.errors import (
     ClientError,
@@ -65,6 +64,7 @@ from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, exit_now, l
 from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol._runtime.user import keep_files_private
 from fedjob_protocol.config import NEW_LEDGER_VARIABLE, ClientConfig
+from fedjob_workloads._tables.site.without_pandas import hide_pandas
 
 _log = logging.getLogger(__name__)
 
@@ -73,7 +73,7 @@ synthetic data; GET /docs shows the API. Callers of /v1 have to send the token i
 FEDJOB_AGGREGATOR_TOKEN to the job's aggregator, and FEDJOB_REGISTRATION_TOKEN when it registers with a server.
 HTTPS_PROXY and NO_PROXY apply to --server-url."""
 
-LOGGER_OF_STATISTICS = "fedjob_client._tables.trainer"
+LOGGER_OF_STATISTICS = "fedjob_workloads._tables.site.trainer"
 """The logger that tells missing values and rare values of a client's data."""
 
 _GROUPED = Parameter(group=WITHOUT_COMMAND)
@@ -190,7 +190,6 @@ def check(
     prepare_environment(os.environ)
     from fedjob_agent._approval.trial import policy_to_check  # noqa: PLC0415 - not needed to start
     from fedjob_agent._checks.member import disclosures  # noqa: PLC0415 - imports NumPy
-
     from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
 
     escape_unencodable_output()
@@ -328,7 +327,6 @@ def _run(settings: Settings) -> NoReturn:
         listening = open_ports("fedjob-client", settings, recorder.registry, risk, settings.serving_context())
     # Imported here, because they import NumPy, which then reads its number of threads.
     with collector_paused():
-        from fedjob_client._checks.proposals import refuse_unread_draft  # noqa: PLC0415
         from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
         from fedjob_client._program.examples import prepare_server  # noqa: PLC0415
         from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
@@ -336,6 +334,7 @@ def _run(settings: Settings) -> NoReturn:
         from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
         from fedjob_client._tasks.training import admit  # noqa: PLC0415
         from fedjob_client.app import serve  # noqa: PLC0415
+        from fedjob_workloads._tables.checks.proposals import refuse_unread_draft  # noqa: PLC0415
 
     try:
         check_own_key(settings.site, settings.state_dir)

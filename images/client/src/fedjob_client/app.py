@@ -14,9 +14,9 @@ from functools import partial
 from typing import Final
 
 import aiohttp
-from fedjob_agent._member.registration import Membership
 from starlette.datastructures import Headers
 
+from fedjob_agent._member.registration import Membership
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.lab import Lab

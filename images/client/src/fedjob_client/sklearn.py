@@ -19,7 +19,7 @@ from typing import Any, Final, cast
 
 import numpy as np
 
-from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError, TrainerError

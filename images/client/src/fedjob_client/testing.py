@@ -12,11 +12,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, cast
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
-from fedjob_client._tables.rows import smallest_group
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.simulation import Simulation, has_ended, run_rounds
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
@@ -30,6 +27,9 @@ from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
 from fedjob_protocol.strategies._fedavg import FedProx
 from fedjob_protocol.strategies.strategy import Strategy
 from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.site.rows import smallest_group
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 __all__ = ["Simulation", "simulate"]
 

@@ -14,7 +14,6 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
-from fedjob_client._datasets.csv_order import ColumnOrder
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.downloads import local_copy
 from fedjob_client._datasets.registry import load_dataset
@@ -27,6 +26,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import CLAIM_FOLDER, DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._tables.csv.order import ColumnOrder
 
 Params: TypeAlias = dict[str, Array]
 """A model: arrays by name, float32 or float64."""

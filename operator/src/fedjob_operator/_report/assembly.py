@@ -5,26 +5,26 @@ and the warnings. Each arrives with its small counts hidden. The job's workload 
 any content of its own.
 """
 
-from fedjob_operator._report.characteristics import only_totals, table_one
-from fedjob_operator._report.coefficients import coefficients
-from fedjob_operator._report.columns import column_titles
 from fedjob_operator._report.document import Coefficient, Metrics, Report, Row, Variable
-from fedjob_operator._report.examples import example_tables
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.learning import history, training_history
 from fedjob_operator._report.local_baseline import local_baseline
 from fedjob_operator._report.methods.protection import omissions
-from fedjob_operator._report.methods.regression import caveats, reports_effects, withholds_intervals
 from fedjob_operator._report.performance import overall_figures, site_metrics
 from fedjob_operator._report.privacy import privacy_document
-from fedjob_operator._report.project import project_notes, project_sample, project_warnings
 from fedjob_operator._report.roc import auc_interval, curves
-from fedjob_operator._report.row_counts import row_counts, without_row_counts
 from fedjob_operator._report.settings import training_settings
 from fedjob_operator._report.suppression import min_cell
 from fedjob_operator._report.warnings import auc_warnings, patient_notes, round_warnings
 from fedjob_operator._report.workload import report_part_of
 from fedjob_protocol._tables.summary import Basis, Outcome
+from fedjob_workloads._tables.paper.characteristics import only_totals, table_one
+from fedjob_workloads._tables.paper.coefficients import coefficients
+from fedjob_workloads._tables.paper.columns import column_titles
+from fedjob_workloads._tables.paper.examples import example_tables
+from fedjob_workloads._tables.paper.project import project_notes, project_sample, project_warnings
+from fedjob_workloads._tables.paper.regression_methods import caveats, reports_effects, withholds_intervals
+from fedjob_workloads._tables.paper.row_counts import row_counts, without_row_counts
 
 
 def report_of(results: JobResults) -> Report:

@@ -23,12 +23,12 @@ from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._statistics.screening import hides_rows
-from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation, preparation_of
 from fedjob_protocol._tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.declaration import ModelTraits
+from fedjob_workloads._tables.survey.pooling import pool
 
 
 def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:

@@ -12,7 +12,6 @@ from typing import Final
 from fedjob_operator._api.examples import spelt_classes
 from fedjob_operator._api.resolve import is_secure, traits
 from fedjob_operator._core.diagnostics.local_baseline import AT_THE_SITES, in_words, judged
-from fedjob_operator._report.columns import spelling
 from fedjob_operator._report.document import AloneRound, ComparedFigure, LocalBaseline, SiteBaseline
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.performance import evenly_spaced, rounded
@@ -25,6 +24,7 @@ from fedjob_protocol._records.local_baseline import (
     Confusions,
     coarsened,
 )
+from fedjob_workloads._tables.paper.columns import spelling
 
 _NOT_SENT: Final = (
     "The job has secure aggregation, so no site has sent a figure or a verdict of the model that it trained alone."

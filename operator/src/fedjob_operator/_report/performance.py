@@ -9,12 +9,12 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, TypeVar
 
-from fedjob_operator._report.characteristics import outcome_of, rare_outcomes
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import is_small, min_cell, with_cover
 from fedjob_protocol._numerics.sums import from_fixed
 from fedjob_protocol._tables.summary import Outcome, SurveyedSite
 from fedjob_protocol.aggregator_api import ClientEvaluation, RoundRecord
+from fedjob_workloads._tables.paper.characteristics import outcome_of, rare_outcomes
 
 MAX_ROUNDS: Final = 50
 """The most rounds in a table or curve of metrics by round."""

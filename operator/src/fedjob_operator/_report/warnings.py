@@ -16,9 +16,9 @@ from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._statistics.comparison import Comparison, may_compare
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.summary import Basis
+from fedjob_workloads._tables.survey.comparison import Comparison, may_compare
 
 _SUSPICIOUS_AUC: Final = 0.999
 _MIN_ROWS_FOR_SUSPICION: Final = 100

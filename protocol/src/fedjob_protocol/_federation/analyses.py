@@ -16,19 +16,19 @@ from pydantic.alias_generators import to_camel
 from fedjob_protocol._codes.validation_errors import describe
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.project_derived import with_derived
-from fedjob_protocol._formula.tree import DerivedColumn, Node
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._schemas.study_groups import named_groups
-from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import FreeForm, Identifier, Line, Message, Whole, is_absent
+from fedjob_workloads._studies.schemas.study_groups import named_groups
+from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._tables.formula.tree import DerivedColumn, Node
 
 MAX_ANALYSES: Final = 500
 DEFAULT_ROUNDS: Final = 100

@@ -13,15 +13,15 @@ from typing import Any, Final
 from fedjob_protocol._federation.analyses import Analysis
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.offered_values import has_words, spellings
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._schemas.families import ORDINAL
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
+from fedjob_workloads._studies.schemas.families import ORDINAL
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.tree import Node
 
 _PRESENTATIONAL: Final = frozenset({"labels", "units"})
 _OF_PLAN: Final = frozenset({"models", "describe", "derived"})

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
-from fedjob_protocol._schemas.study_plan import as_in_manifest
 from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.tree import DerivedColumn, FormulaError
 
 
 def with_derived(study: Mapping[str, Any], definitions: Iterable[DerivedColumn]) -> Mapping[str, Any]:

@@ -18,15 +18,15 @@ from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.names import MAX_SITES, Label
-from fedjob_protocol._formula.derived import defined
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import DerivedColumn, FormulaError
 from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol._privacy.settings import MIN_PARTIES
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.formula.derived import defined
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.tree import DerivedColumn, FormulaError
 
 MAX_PROJECTS: Final = 100
 MAX_PROJECT_BYTES: Final = 1 << 20

@@ -14,12 +14,12 @@ from typing import Final, TypeAlias
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 OUTCOME: Final = ("label", "time", "event")
 """The entries of ``data.parameters`` that name the columns of the outcome."""

@@ -9,8 +9,6 @@ from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, Strict, StrictBool, field_validator, model_validator
 
-from fedjob_protocol._schemas.family_table import FAMILIES
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import Traits
@@ -27,6 +25,8 @@ from fedjob_protocol.declaration import (
 )
 from fedjob_protocol.training import Precision
 from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole, is_absent
+from fedjob_workloads._studies.schemas.family_table import FAMILIES
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 
 
 class TreeParameters(Message):
@@ -544,15 +544,15 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "negbin": (NoParameters, "fedjob_workloads._studies.regression.negative_binomial:NegativeBinomialModel"),
     "ordinal": (NoParameters, "fedjob_workloads._studies.regression.ordinal:OrdinalModel"),
     "cifar10": (NoParameters, "fedjob_client._datasets.cifar10:cifar10"),
-    "csv": (CsvParameters, "fedjob_client._datasets.csv_table:csv_table"),
+    "csv": (CsvParameters, "fedjob_workloads._tables.csv.table:csv_table"),
     "digits": (NoParameters, "fedjob_client._datasets.digits:digits"),
-    "images": (ImagesParameters, "fedjob_client._datasets.media.images:images"),
+    "images": (ImagesParameters, "fedjob_workloads._tables.media.images:images"),
     "mnist": (NoParameters, "fedjob_client._datasets.mnist:mnist"),
     "npz": (NpzParameters, "fedjob_client._datasets.npz:npz"),
     "synthetic-linear": (LinearDataParameters, "fedjob_client._datasets.synthetic:synthetic_linear"),
     "synthetic-logistic": (LogisticDataParameters, "fedjob_client._datasets.synthetic:synthetic_logistic"),
-    "table": (TableParameters, "fedjob_client._datasets.table:table"),
-    "texts": (TextsParameters, "fedjob_client._datasets.media.texts:texts"),
+    "table": (TableParameters, "fedjob_workloads._tables.data_set:table"),
+    "texts": (TextsParameters, "fedjob_workloads._tables.media.texts:texts"),
 }
 """Parameters, and ``module:name`` of the implementation."""
 
@@ -649,6 +649,7 @@ WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {
     "language-model": "finetuning",
     "trees": "trees",
 }
+WORKLOAD_OF_DATA: Final[Mapping[str, str]] = {"csv": "tables", "table": "tables", "images": "tables", "texts": "tables"}
 WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
     "finetuning": {
         "rules": "fedjob_workloads._finetuning.rules:RULES",
@@ -672,6 +673,7 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "predict": "fedjob_workloads._studies.predict:PREDICT",
         "export": "fedjob_workloads._studies.export:EXPORT",
     },
+    "tables": {},
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",
         "draft": "fedjob_workloads._trees.draft:DRAFT",

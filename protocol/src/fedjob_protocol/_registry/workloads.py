@@ -2,19 +2,53 @@
 
 A workload is a kind of job with a folder of its own. A part is one file of that folder, such as ``rules.py``, with an
 object named like it in capitals: ``RULES``. The program that loads a part defines its base class, whose methods serve
-the jobs that belong to no workload.
+the jobs that belong to no workload. The engine runs those without `fedjob_workloads`, and refuses the others.
 """
 
 from collections.abc import Iterable
+from functools import cache
+from importlib.util import find_spec
 from pkgutil import resolve_name
 from typing import Literal, TypeVar
 
-from fedjob_protocol._registry.builtin import BUILT_IN, WORKLOAD_OF_ALGORITHM, WORKLOAD_OF_MODEL, WORKLOAD_PARTS
+from fedjob_protocol._registry.builtin import (
+    BUILT_IN,
+    WORKLOAD_OF_ALGORITHM,
+    WORKLOAD_OF_DATA,
+    WORKLOAD_OF_MODEL,
+    WORKLOAD_PARTS,
+)
 
 PartName = Literal[
-    "rules", "status", "statistics", "draft", "policy", "trainer", "report", "predict", "export", "site_export"
+    "rules",
+    "status",
+    "statistics",
+    "analyses",
+    "draft",
+    "policy",
+    "trainer",
+    "guard",
+    "offer",
+    "cohorts",
+    "report",
+    "predict",
+    "export",
+    "site_export",
 ]
 Part = TypeVar("Part")
+
+
+class MissingWorkloadError(LookupError):
+    """A job or a command needs a workload whose code is not installed."""
+
+    def __init__(self, workload: str) -> None:
+        super().__init__(f"this installation lacks the code for {workload}; install fedjob with its workloads")
+
+
+@cache
+def is_installed(workload: str) -> bool:
+    """Return whether this installation has the folder of a workload."""
+    return find_spec("fedjob_workloads") is not None and find_spec(f"fedjob_workloads._{workload}") is not None
 
 
 def workloads_of(model: str | None, algorithm: str | None) -> list[str]:
@@ -27,7 +61,9 @@ def workloads_of(model: str | None, algorithm: str | None) -> list[str]:
 
 
 def load_part(workload: str, name: PartName, base: type[Part]) -> Part | None:
-    """Import one part of a workload, or return ``None`` if its folder has no such file."""
+    """Import one part of a workload, or return ``None`` if it has none; raise `MissingWorkloadError`."""
+    if not is_installed(workload):
+        raise MissingWorkloadError(workload)
     reference = WORKLOAD_PARTS[workload].get(name)
     if reference is None:
         return None
@@ -37,18 +73,29 @@ def load_part(workload: str, name: PartName, base: type[Part]) -> Part | None:
     return part
 
 
-def part_of_job(name: PartName, base: type[Part], model: str | None, algorithm: str | None) -> Part:
-    """Import a part of a job's workload. If there is none, return the defaults of ``base``."""
-    for workload in workloads_of(model, algorithm):
+def part_of_job(
+    name: PartName, base: type[Part], model: str | None, algorithm: str | None, data: str | None = None
+) -> Part:
+    """Import a part of the workload of a job's model or algorithm, or else of its data set.
+
+    If there is none, return the defaults of ``base``.
+    """
+    of_data = [WORKLOAD_OF_DATA[data]] if data in WORKLOAD_OF_DATA else []
+    for workload in workloads_of(model, algorithm) + of_data:
         part = load_part(workload, name, base)
         if part is not None:
             return part
     return base()
 
 
+def part_of_data(name: PartName, base: type[Part], data: str | None) -> Part:
+    """Import a part of the workload that reads a data set, for a question that no model or algorithm changes."""
+    return part_of_job(name, base, None, None, data)
+
+
 def all_parts(name: PartName, base: type[Part]) -> list[Part]:
-    """Import a part of every workload that has it, for a question that is not about one job."""
-    parts = [load_part(workload, name, base) for workload in WORKLOAD_PARTS]
+    """Import a part of every installed workload that has it, for a question that is not about one job."""
+    parts = [load_part(workload, name, base) for workload in filter(is_installed, WORKLOAD_PARTS)]
     return [part for part in parts if part is not None]
 
 
@@ -64,4 +111,5 @@ def modules_of_job(names: Iterable[PartName], algorithm: str) -> list[str]:
 
 def modules_of_part(name: PartName) -> list[str]:
     """Return the modules that `all_parts` imports."""
-    return [parts[name].partition(":")[0] for parts in WORKLOAD_PARTS.values() if name in parts]
+    installed = [parts for workload, parts in WORKLOAD_PARTS.items() if is_installed(workload)]
+    return [parts[name].partition(":")[0] for parts in installed if name in parts]

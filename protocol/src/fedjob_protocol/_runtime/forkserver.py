@@ -39,7 +39,7 @@ PR_SET_PDEATHSIG: Final = 1
 CLIENT_MODULES: Final = (
     "fedjob_client.app",
     "fedjob_client._command",
-    "fedjob_client._checks.proposals",
+    "fedjob_workloads._tables.checks.proposals",
     "uvicorn.lifespan.on",
     "uvloop",
     "encodings.idna",

@@ -13,16 +13,16 @@ from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._messages.screening_api import AskedCounts, ScreeningStep, Transcript
 from fedjob_protocol._privacy.secure_api import Purpose, Ready
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
-from fedjob_protocol._schemas.study_inputs import StudyInput
-from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import MAX_NOTES, Question, SiteSummary, TableSurvey
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.algorithms import Algorithm, Sum
 from fedjob_protocol.wire import MAX_MESSAGE, Answer, Message
+from fedjob_workloads._studies.schemas.study_inputs import StudyInput
+from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._tables.survey.mismatches import Findings
 
 EXAMPLES: Final = "examples"
 """The channel of a masked answer with the client's number of examples, which is not masked."""

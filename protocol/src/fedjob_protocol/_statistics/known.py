@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
-from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.evaluation import Evaluation
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening
-from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._statistics.workload import WorkloadStatistics
+from fedjob_workloads._tables.survey.comparison import Comparison
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 
 
 def _all_statistics() -> Iterator[Statistic[Any, Any]]:

@@ -5,8 +5,8 @@ import json
 import stat
 
 import pytest
-from fedjob_agent._member.registration import MAX_POLL_BYTES
 
+from fedjob_agent._member.registration import MAX_POLL_BYTES
 from fedjob_aggregator import _command
 from fedjob_aggregator._command import _groups
 from fedjob_aggregator._members.groups import open_group

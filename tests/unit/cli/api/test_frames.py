@@ -12,8 +12,8 @@ from fedjob._api.frame_converter import plain_frame
 from fedjob._api.frame_parameters import with_frame_types
 from fedjob._api.frames import site_files
 from fedjob._api.job import tables_request
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table, table_of
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table, table_of
 
 FRAME = pd.DataFrame({"age": [50, 60]})
 

@@ -1,8 +1,8 @@
 """The error for a workbook with several sheets names an option that works."""
 
 import pytest
-from fedjob_agent._offer.warnings import in_policy_terms
 
+from fedjob_agent._offer.warnings import in_policy_terms
 from tests.integration.steering import invoke
 from tests.unit.client.datasets.test_reading import workbook
 

@@ -1,9 +1,9 @@
 """A site's policy allows or refuses localBaseline, and the approval lists the figures that are sent."""
 
 import pytest
+
 from fedjob_agent._approval.computation import computation_lines
 from fedjob_agent._approval.description import _sent
-
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteFile
 from fedjob_client.errors import RefusedError

@@ -5,14 +5,14 @@ from datetime import date
 
 import numpy as np
 import pandas as pd
-from fedjob_agent._policy.policy_file import read_rules
 
-from fedjob_client._cohort import changes
-from fedjob_client._datasets.reading.frozen import load_cohort
+from fedjob_agent._policy.policy_file import read_rules
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._privacy.identities import IdentityKey
+from fedjob_workloads._tables.cohort import changes
+from fedjob_workloads._tables.reading.frozen import load_cohort
 
 COLUMNS = ("age", "weight", "sex", "ill")
 LATER = date(2031, 1, 1)

@@ -1,7 +1,8 @@
 import pytest
-from fedjob_agent._offer import profiles, profiling
 
-from fedjob_client._cohort import changes, program
+from fedjob_agent._offer import profiles
+from fedjob_workloads._tables.cohort import changes, program
+from fedjob_workloads._tables.offering import profiling
 
 
 @pytest.fixture(autouse=True)

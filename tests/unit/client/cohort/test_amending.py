@@ -5,8 +5,8 @@ from datetime import date
 import numpy as np
 import pytest
 
-from fedjob_client._cohort import changes
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.cohort import changes
 from tests.unit.client.cohort.clinic import COLUMNS, LATER, Clinic, patients
 from tests.unit.client.cohort.test_freezing import read
 

@@ -8,6 +8,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 import yaml
+
+import fedjob
 from fedjob_agent._offer import catalogue
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.changes import read_change
@@ -15,18 +17,16 @@ from fedjob_agent._offer.commands import _named_paths
 from fedjob_agent._offer.draft import absolute, draft_policy
 from fedjob_agent._offer.snapshot import take_snapshot
 from fedjob_agent._options import named_path
-
-import fedjob
-from fedjob_client._cohort import changes, source
-from fedjob_client._cohort.program import outcome_json
-from fedjob_client._datasets import databases
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
-from fedjob_client._datasets.reading.frozen import CohortOrigin, store_cohort
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError
 from fedjob_protocol._runtime.options import program
+from fedjob_workloads._tables.cohort import changes, source
+from fedjob_workloads._tables.cohort.program import outcome_json
+from fedjob_workloads._tables.databases import queries as databases
+from fedjob_workloads._tables.reading.frozen import CohortOrigin, store_cohort
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table
 from tests.unit.client.cohort.clinic import COLUMNS, LATER, Clinic, patients
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, training
 

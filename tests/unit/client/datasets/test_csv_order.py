@@ -2,7 +2,6 @@
 
 import pytest
 
-from fedjob_client._datasets.csv_inputs import read_inputs
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
@@ -10,6 +9,7 @@ from fedjob_client.errors import DataError, RefusedError
 from fedjob_client.settings import Settings
 from fedjob_protocol._tables.csv_columns import CsvColumns, hashed
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.csv.inputs import read_inputs
 
 MODEL = CsvColumns(count=2, names=("a", "b"), label="y")
 

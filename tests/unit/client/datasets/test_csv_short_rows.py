@@ -2,9 +2,9 @@
 
 import pytest
 
-from fedjob_client._datasets.csv_parameters import CsvParameters
-from fedjob_client._datasets.csv_table import read_table
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.csv.parameters import CsvParameters
+from fedjob_workloads._tables.csv.table import read_table
 
 
 @pytest.mark.parametrize("remarks", [0, 1, 5])

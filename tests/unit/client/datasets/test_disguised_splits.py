@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 from fedjob._manifest.overrides import apply_overrides
-from fedjob_client._datasets.split_codes import CODED_AT_MEMBER, guessed_sides, has_split_title
 from fedjob_client.errors import ClientError, ColumnError
 from fedjob_protocol._tables.summary import Question
+from fedjob_workloads._tables.reading.split_codes import CODED_AT_MEMBER, guessed_sides, has_split_title
 from tests.support.example_sites import alone, client, folders, picture, refusal, surveyed
 from tests.support.visits import visits
 from tests.unit.client.datasets.test_texts import offered, written

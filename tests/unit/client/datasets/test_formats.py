@@ -17,10 +17,10 @@ import pyarrow.parquet as pq
 import pyreadstat
 import pytest
 
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._tables.summary import Kind
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table
 from tests.unit.client.datasets.test_reading import CLEAN, CONTENT, content_of, parquet, read, values, workbook
 
 LABELS = {"sex": {1: "male", 2: "female"}, "smokes": {1: "No", 2: "Yes"}, "age": {999: "not asked"}}

@@ -6,16 +6,16 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._checks.shares import survey as count_shares
-from fedjob_client._datasets.media import picture_listing
 from fedjob_client._datasets.offer import Offer, OfferedData
 from fedjob_client._lifecycle.data_files import DataFiles
-from fedjob_client._tables.example_table import ExampleTable
 from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsError, public_message
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol.config import DataConfig, ModelConfig, PartitionConfig, Role
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.media import picture_listing
+from fedjob_workloads._tables.site.example_table import ExampleTable
 from tests.support.example_sites import COLOURS, alone, client, folders, picture, surveyed
 from tests.unit.client.differential.jobs import privacy
 

@@ -1,12 +1,12 @@
 """Codes such as 250.1 and 250.10 stay apart in every spelling of a table or a rule, or are refused."""
 
 import pytest
-from fedjob_agent._policy.policy_file import parse_policy
 
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table
+from fedjob_agent._policy.policy_file import parse_policy
 from fedjob_client.errors import DataError
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table
 
 
 def levels(folder, codes, **rule):

@@ -5,9 +5,9 @@ import pickle
 
 import pytest
 
-from fedjob_client._datasets.media.examples import PromptAnswer
-from fedjob_client._datasets.media.text_files import read_texts
+from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.media.text_files import read_texts
 from tests.support.example_sites import alone
 from tests.unit.client.datasets.test_texts import CHAT, SUFFIXES, written
 

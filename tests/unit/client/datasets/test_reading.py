@@ -13,11 +13,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._datasets.reading.options import FileFormat, Wanted
-from fedjob_client._datasets.reading.reader import read_table, table_of
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.summary import MAX_KEY, Kind
+from fedjob_workloads._tables.reading.keys import name_key, value_key
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.reader import read_table, table_of
 
 CLEAN = "age,blood sugar,ward,ill\n61,5.25,Süd,yes\n,-0.5,none,no\n47,1.125,Süd,no\n33,7,,yes\n"
 GERMAN = CLEAN.replace(",", ";").replace(".", ",")

@@ -5,11 +5,11 @@ import datetime as dt
 import numpy as np
 import pytest
 
-from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import DataOverride, DataSpec
+from fedjob_workloads._tables.reading.options import Wanted
 from tests.unit.client.datasets.test_reading import column, content_of, parquet, read, values, workbook
 
 DATED = Wanted(dates=frozenset({"date"}))

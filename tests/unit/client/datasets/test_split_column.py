@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob_client._datasets.split_column import given_split, is_split_column
 from fedjob_client.errors import ColumnError
+from fedjob_workloads._tables.reading.split_column import given_split, is_split_column
 
 
 def split_of(*cells):

@@ -8,10 +8,10 @@ import pyarrow as pa
 import pyarrow.parquet
 import pytest
 
-from fedjob_client._datasets.media.examples import PromptAnswer
-from fedjob_client._datasets.media.text_files import read_texts
+from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client.errors import ClientError, DataError, RefusedError, public_message
+from fedjob_workloads._tables.media.text_files import read_texts
 from tests.support.example_sites import alone, client, jsonl, surveyed
 
 NOTES = [

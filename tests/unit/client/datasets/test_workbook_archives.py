@@ -6,8 +6,8 @@ import zipfile
 
 import pytest
 
-from fedjob_client._datasets.reading.options import Wanted
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.reading.options import Wanted
 from tests.unit.client.datasets.test_reading import read, values, workbook
 
 ROWS = [["kg", "ward", "seen"], [70.5, "east", dt.date(1970, 1, 11)], [81, "west", dt.date(1970, 1, 3)]]

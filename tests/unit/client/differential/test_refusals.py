@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from fedjob_agent._policy.policy_file import check_record_rules
 
+from fedjob_agent._policy.policy_file import check_record_rules
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.ledger import FOLDER, data_ledger
 from fedjob_client._policy.admission import permitted

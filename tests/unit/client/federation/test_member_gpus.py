@@ -4,8 +4,8 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
-from fedjob_agent import _members as members
 
+from fedjob_agent import _members as members
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_protocol._runtime import gpu_driver
 from tests.support.waiting import async_wait_until

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from fedjob_agent._service.systemd import systemd_unit
 
+from fedjob_agent._service.systemd import systemd_unit
 from fedjob_client.errors import SettingsError
 
 

@@ -3,9 +3,9 @@
 from xml.etree import ElementTree as ET
 
 import pytest
+
 from fedjob_agent._service.supervisor import stored_variables
 from fedjob_agent._service.windows import write_task
-
 from fedjob_client.errors import SettingsError
 
 

@@ -12,16 +12,16 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets import digits, partition, registry
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._program.service import load_job
-from fedjob_client._tables import site_table
 from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Update
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.site import site_table
 from tests.support.hosted import a_host_config, assert_same_on_hosts, state_files, trained
 
 BASE = {"w": np.zeros(3)}

@@ -7,9 +7,9 @@ import pytest
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client.settings import Settings
-from fedjob_protocol._survey.pooling import own_preparation
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.survey.pooling import own_preparation
 from tests.support.cohorts import cohort, write_table
 
 

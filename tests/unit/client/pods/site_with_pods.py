@@ -12,7 +12,6 @@ from unittest import mock
 
 from fedjob_agent._member import pod_loading
 from fedjob_agent._pods.launcher import Ending
-
 from fedjob_client._pods import link
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_protocol._user_code.archive import digest_of, pack

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
 import pytest
-from fedjob_agent._pods.conversation import Call, Conversation
 
+from fedjob_agent._pods.conversation import Call, Conversation
 from fedjob_client._pods import link as links
 from fedjob_client._pods.link import FrameError, LinkError, LinkKeys
 from fedjob_client._pods.messages import Cancel, Hello, StateFile, parse_reply

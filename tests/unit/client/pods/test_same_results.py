@@ -1,9 +1,9 @@
 """A job in training pods gives the results of one in its member, whenever its pod is replaced."""
 
 import pytest
+
 from fedjob_agent._pods.launcher import Ending
 from fedjob_agent._policy.member_wait import MemberWait, read_wait
-
 from fedjob_client._program import service
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig

@@ -3,9 +3,9 @@
 import json
 
 import numpy as np
-from fedjob_agent._policy.policy_file import read_site
 from PIL import Image
 
+from fedjob_agent._policy.policy_file import read_site
 from tests.unit.client.policy.strict_member import Member
 from tests.unit.client.policy.test_site import wanted
 

@@ -4,8 +4,8 @@ import csv
 import json
 
 import numpy as np
-from fedjob_agent._policy.policy_file import read_site
 
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import ClientError, public_message

@@ -1,8 +1,8 @@
 """A member loads only the bases that its policy lists."""
 
 import pytest
-from fedjob_agent._member.auditor import asked_subject
 
+from fedjob_agent._member.auditor import asked_subject
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client.errors import RefusedError, SettingsError

@@ -4,9 +4,9 @@ import subprocess
 import sys
 
 import pytest
-from fedjob_agent._offer.catalogue import stated_offer
 
 from fedjob._federation.policy_checks import refusals
+from fedjob_agent._offer.catalogue import stated_offer
 from fedjob_client._policy.admission import permitted, permitted_model
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.catalogue import SiteOffer

@@ -4,14 +4,14 @@ import re
 
 import numpy as np
 import pytest
-from fedjob_agent._policy.policy_file import read_site
 
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._policy.columns import narrowed
 from fedjob_client.errors import ClientError, SettingsError
-from fedjob_protocol._survey.pooling import own_preparation
 from fedjob_protocol._tables.summary import Kind, Question
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.survey.pooling import own_preparation
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, patients, study, training
 
 AT = np.arange(160)

@@ -6,14 +6,14 @@ from contextlib import closing
 
 import numpy as np
 import pytest
-from fedjob_agent._checks.member import disclosures
-from fedjob_agent._member.pending_rows import PendingRows
 
+from fedjob_agent._checks.member import disclosures
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._tables.strict.studies import FILE
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
+from fedjob_workloads._tables.strict.pending_rows import PendingRows
+from fedjob_workloads._tables.strict.studies import FILE
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study
 
 COMBINED = "statistics.allowSimilarRows: together with earlier studies, "

@@ -7,21 +7,21 @@ import pytest
 
 from fedjob_client._baseline.figures import Evaluated, confusions
 from fedjob_client._baseline.outcomes import Outcomes
-from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._models.ranking import class_metrics, class_sums
-from fedjob_client._tables.pooled.isolation import isolates_few
-from fedjob_client._tables.rows import JoiningSite
 from fedjob_client.errors import ColumnError
 from fedjob_client.testing import simulate
 from fedjob_client.trainer import EvalConfig
-from fedjob_protocol._formula.tree import column
 from fedjob_protocol._privacy.settings import Privacy
-from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import DisclosureError, State
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.table_one.quantiles import _winsorised
 from fedjob_workloads._studies.table_one.samples import Samples
+from fedjob_workloads._tables.checks.rehearsal import rehearse
+from fedjob_workloads._tables.formula.tree import column
+from fedjob_workloads._tables.pooled.isolation import isolates_few
+from fedjob_workloads._tables.site.rows import JoiningSite
 from fedjob_workloads._trees.algorithm import Boosting
 from tests.support.visits import names, visits
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study, training

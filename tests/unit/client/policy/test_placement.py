@@ -1,8 +1,8 @@
 """Where a job trains at a site with and without training pods."""
 
 import pytest
-from fedjob_agent._policy.placement import is_allowed_image, place, pod_warnings, pods_for
 
+from fedjob_agent._policy.placement import is_allowed_image, place, pod_warnings, pods_for
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_client._policy.policy import SiteFile
 from fedjob_client.errors import RefusedError

@@ -5,14 +5,14 @@ import json
 
 import numpy as np
 import pytest
-from fedjob_agent._policy.policy_file import read_site
 
-from fedjob_client._checks.rehearsal import rehearse
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import ClientError, RefusedError, public_message
 from fedjob_client.settings import Settings
 from fedjob_protocol._tables.preparation import Feature, Preparation
+from fedjob_workloads._tables.checks.rehearsal import rehearse
 from tests.unit.client.policy.test_site import wanted
 
 ROWS = range(80)

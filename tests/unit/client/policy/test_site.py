@@ -5,8 +5,8 @@ import random
 from contextlib import suppress
 
 import pytest
-from fedjob_agent._policy.policy_file import read_site
 
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._command import main
 from fedjob_client._policy.admission import check_epochs, permitted
 from fedjob_client._policy.audit import AuditLog, Entry

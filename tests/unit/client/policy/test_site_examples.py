@@ -1,8 +1,8 @@
 """A site decides how its pictures and texts are read, and a job cannot single out any of them."""
 
 import pytest
-from fedjob_agent._member.auditor import _accepted_subject
 
+from fedjob_agent._member.auditor import _accepted_subject
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteData
 from fedjob_client.errors import ColumnError, SettingsError

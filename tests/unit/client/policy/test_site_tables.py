@@ -1,8 +1,8 @@
 """The files that a policy offers, and `fedjob-client check` on them."""
 
 import pytest
-from fedjob_agent._policy.policy_file import read_site
 
+from fedjob_agent._policy.policy_file import read_site
 from fedjob_client._command import main
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.admission import permitted

@@ -5,7 +5,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from fedjob_client._tables.pooled.isolation import isolates_few
+from fedjob_workloads._tables.pooled.isolation import isolates_few
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 
 

@@ -6,14 +6,14 @@ from contextlib import closing
 
 import numpy as np
 import pytest
-from fedjob_agent._checks.member import disclosures
 
-from fedjob_client._checks.rehearsal import rehearse
-from fedjob_client._datasets.reading.reader import load_libraries
+from fedjob_agent._checks.member import disclosures
 from fedjob_client._policy.admission import permitted
-from fedjob_client._tables.strict.history import FILE
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._tables.summary import Question
+from fedjob_workloads._tables.checks.rehearsal import rehearse
+from fedjob_workloads._tables.reading.reader import load_libraries
+from fedjob_workloads._tables.strict.history import FILE
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study, training
 
 SIMILAR = "statistics.allowSimilarRows: "

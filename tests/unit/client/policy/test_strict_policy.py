@@ -8,10 +8,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import yaml
-from fedjob_agent._checks.member import disclosures
-from fedjob_agent._member.auditor import Auditor
 
 from fedjob._engine.listening import algorithm_hints, join_command
+from fedjob_agent._checks.member import disclosures
+from fedjob_agent._member.auditor import Auditor
 from fedjob_client._command import SiteOptions
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.outgoing import Outgoing

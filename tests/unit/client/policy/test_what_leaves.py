@@ -4,11 +4,10 @@ import logging
 from pathlib import Path
 
 import pytest
+
 from fedjob_agent._approval.description import _sent
 from fedjob_agent._checks.member import disclosures
 from fedjob_agent._member.auditor import Auditor
-
-from fedjob_client._checks.rehearsal import rehearse
 from fedjob_client._command import LOGGER_OF_STATISTICS, _silence_statistics
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
@@ -19,6 +18,7 @@ from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.checks.rehearsal import rehearse
 from tests.unit.client.policy.strict_member import Member, patients, study
 from tests.unit.client.policy.test_site import wanted
 

@@ -1,8 +1,8 @@
 """A policy or a manifest is read as its author's editor has saved it, and a forgotten value drops no protection."""
 
 import pytest
-from fedjob_agent._policy.policy_file import parse_policy, read_rules
 
+from fedjob_agent._policy.policy_file import parse_policy, read_rules
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.yaml_files import read_manifest
 

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from fedjob_agent._member.answers import described, undelivered
 
+from fedjob_agent._member.answers import described, undelivered
 from fedjob_client._policy.outgoing import round_task
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._steps.api import StepView

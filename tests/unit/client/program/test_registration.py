@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-from fedjob_agent._member.registration import IDENTITY_FILE, Membership, call, kept_secret
 from pydantic import ValidationError
 from starlette.responses import Response
 
+from fedjob_agent._member.registration import IDENTITY_FILE, Membership, call, kept_secret
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
 from fedjob_client.settings import Settings, state_folder
 from fedjob_protocol._codes.errors import ErrorCode

@@ -8,19 +8,19 @@ import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
-from fedjob_client._tables.missing_codes import missing_codes
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.statistics import summarise
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import ColumnError
-from fedjob_protocol._statistics.comparison import Comparison
 from fedjob_protocol._statistics.interface import Inquiry
-from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._survey.events import event_problems
-from fedjob_protocol._survey.pooling import next_question, pool
-from fedjob_protocol._survey.rules import Sample, is_far
 from fedjob_protocol._tables.summary import Question, SurveyedSite
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._tables.site.missing_codes import missing_codes
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.statistics import summarise
+from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.survey.comparison import Comparison
+from fedjob_workloads._tables.survey.events import event_problems
+from fedjob_workloads._tables.survey.pooling import next_question, pool
+from fedjob_workloads._tables.survey.rules import Sample, is_far
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.support.cohorts import write_table
 from tests.unit.client.builders import a_config
 from tests.unit.client.tables.test_statistics import result_of

@@ -6,18 +6,18 @@ import numpy as np
 import pytest
 
 from fedjob import Job
-from fedjob_client._datasets.csv_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.registry import load_dataset
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.statistics import summarise
 from fedjob_client.errors import ClientError
 from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._numerics.sums import added
-from fedjob_protocol._survey.pooling import pool
-from fedjob_protocol._survey.totals import total_summary, with_patient_rows
 from fedjob_protocol._tables.summary import Question, SurveyedSite
 from fedjob_protocol.config import ClientConfig, DataConfig
+from fedjob_workloads._tables.csv.order import column_order
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.statistics import summarise
+from fedjob_workloads._tables.survey.pooling import pool
+from fedjob_workloads._tables.survey.totals import total_summary, with_patient_rows
 from tests.support.visits import visits, written
 
 AT = np.arange(60)

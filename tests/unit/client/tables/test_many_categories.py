@@ -5,15 +5,15 @@ import tracemalloc
 import numpy as np
 import pytest
 
-from fedjob_client._checks.rehearsal import survey_here
-from fedjob_client._tables import preprocessing
-from fedjob_client._tables.prediction import predict_rows
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol.strategies._fedavg import FedAvg
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.site import preprocessing
+from fedjob_workloads._tables.site.prediction import predict_rows
 from tests.support.cohorts import OUTCOMES, cohort, trainers
 
 

@@ -5,10 +5,10 @@ import io
 import pandas as pd
 import pytest
 
-from fedjob_client._tables.prediction import read_rows
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import Design, Outcome
+from fedjob_workloads._tables.site.prediction import read_rows
 
 MODEL = Preparation(
     design=Design(outcome=Outcome.VALUES, label="cost"), features=(Feature(key="age"), Feature(key="smoker"))

@@ -7,9 +7,9 @@ import pytest
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import StrictTerms
-from fedjob_client._tables.strict.history import OverlapError, ProjectUse, RowHistory
-from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet
-from fedjob_client._tables.strict.whole_file import WholeFile
+from fedjob_workloads._tables.strict.history import OverlapError, ProjectUse, RowHistory
+from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
+from fedjob_workloads._tables.strict.whole_file import WholeFile
 
 VALUES = {"age": 60, "weight": 400, "ill": 2, "hdl": 3}
 

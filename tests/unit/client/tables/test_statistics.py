@@ -10,9 +10,9 @@ from fedjob_client.settings import Settings
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._statistics.evaluation import Evaluation, EvaluationSettings
 from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Inquiry
-from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, Totals
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.unit.client.builders import a_config
 

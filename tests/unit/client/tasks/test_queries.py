@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
-from fedjob_agent._checks.channels import channel_lines
 
+from fedjob_agent._checks.channels import channel_lines
 from fedjob_client._program.service import load_job
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client.settings import Settings

@@ -13,17 +13,12 @@ from scipy import stats
 
 from fedjob_client._models.ranking import class_sums
 from fedjob_operator._report.axes import WIDTH, axis_for
-from fedjob_operator._report.characteristics import table_one
 from fedjob_operator._report.document import Coefficient
-from fedjob_operator._report.methods.regression import _intercepts
 from fedjob_operator._report.performance import overall_figures, overall_metrics, site_metrics
 from fedjob_operator._report.roc import auc_interval, curves
-from fedjob_operator._report.row_counts import row_counts, without_row_counts
 from fedjob_operator._report.suppression import hidden_cells, suppressed
 from fedjob_protocol._numerics.distributions import critical_value, p_value
 from fedjob_protocol._numerics.sums import power_sums, to_fixed
-from fedjob_protocol._survey.mismatches import compare
-from fedjob_protocol._survey.pooling import pool
 from fedjob_protocol._tables.summary import (
     ColumnSummary,
     Design,
@@ -35,6 +30,11 @@ from fedjob_protocol._tables.summary import (
     TableSurvey,
 )
 from fedjob_protocol.aggregator_api import ClientEvaluation
+from fedjob_workloads._tables.paper.characteristics import table_one
+from fedjob_workloads._tables.paper.regression_methods import _intercepts
+from fedjob_workloads._tables.paper.row_counts import row_counts, without_row_counts
+from fedjob_workloads._tables.survey.mismatches import compare
+from fedjob_workloads._tables.survey.pooling import pool
 
 
 @pytest.mark.parametrize("degrees", [None, 1, 2, 3, 10, 57, 1000, 10**5, 10**7])

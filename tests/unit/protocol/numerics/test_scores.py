@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 from sklearn.metrics import r2_score, recall_score, roc_auc_score
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._models.cox import survival_labels
 from fedjob_client._models.logistic import LogisticRegression
 from fedjob_client._models.ranking import class_metrics, class_sums, concordance_sums
@@ -12,6 +11,7 @@ from fedjob_client._models.weighted import weighted_gradient
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._numerics.scores import bins, pooled_metrics
 from fedjob_protocol._numerics.sums import added, to_fixed
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 from tests.support.cohorts import cohorts, trainers
 
 

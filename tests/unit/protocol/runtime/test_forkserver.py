@@ -73,7 +73,7 @@ async def test_the_exit_status_is_reported(server, tmp_path):
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize("library", ["fedjob_client._datasets.csv_table", "sklearn"])
+@pytest.mark.parametrize("library", ["fedjob_workloads._tables.csv.table", "sklearn"])
 async def test_the_server_keeps_one_thread(server, tmp_path, library):
     # A fork ends some threads, so they are counted before it.
     probe = "import os, sys\nfound = len(os.listdir('/proc/self/task')), 'pyarrow' in sys.modules"

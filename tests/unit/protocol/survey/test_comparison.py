@@ -6,18 +6,18 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from fedjob_agent._checks.member import disclosures
 
+from fedjob_agent._checks.member import disclosures
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_protocol._numerics.sums import LARGEST
-from fedjob_protocol._statistics.comparison import Comparison, PooledFigures
 from fedjob_protocol._statistics.interface import Inquiry
-from fedjob_protocol._statistics.survey import SurveyStatistic
-from fedjob_protocol._survey.pooling import next_question, pool
 from fedjob_protocol._tables.summary import Question, SurveyedSite
 from fedjob_protocol.algorithms import DisclosureError
+from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.survey.comparison import Comparison, PooledFigures
+from fedjob_workloads._tables.survey.pooling import next_question, pool
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.support.cohorts import write_table
 from tests.unit.client.builders import a_config
 from tests.unit.client.tables.test_statistics import result_of

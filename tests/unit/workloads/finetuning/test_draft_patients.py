@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedjob_client._checks.proposals import proposed_roles
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.checks.proposals import proposed_roles
 from tests.support.example_sites import client
 from tests.unit.client.datasets.test_texts import written
 

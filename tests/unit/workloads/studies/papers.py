@@ -5,7 +5,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import fedjob
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client.testing import _table_trainers
@@ -14,6 +13,7 @@ from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults as StoredStudy
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_workloads._studies.algorithm import Study
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 
 
 def stored_study(table, formula, parameters=None, limits=OWN_CLIENT, **settings):

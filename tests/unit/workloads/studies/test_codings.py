@@ -4,9 +4,7 @@ import numpy as np
 import pytest
 import statsmodels.formula.api as smf
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import ClientError
@@ -15,6 +13,8 @@ from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.config import Device
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.sections import regression, table_one
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.site.trainer import TableTrainer
 from tests.unit.client.builders import a_config
 from tests.unit.workloads.studies.test_regression import assert_equal, logit
 from tests.unit.workloads.studies.trials import effects, studied, trial

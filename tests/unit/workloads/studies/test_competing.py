@@ -4,9 +4,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.competing.aalen_johansen import cumulative_incidence
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 from tests.unit.workloads.studies.cohorts import competing_cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import effects, studied

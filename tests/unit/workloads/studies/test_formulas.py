@@ -4,12 +4,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.terms import expand, label
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.terms import expand, label
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 NA = np.nan
 COLUMNS = {

@@ -7,18 +7,18 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.testing import _table_trainers, simulate
-from fedjob_protocol._schemas.study_inputs import study_inputs
-from fedjob_protocol._schemas.study_outline import InputOutline
 from fedjob_protocol._statistics.interface import Inquiry
-from fedjob_protocol._survey.pooling import pool
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.flags import flags_against_totals
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.inputs.totals import PooledInput, PooledOutline
+from fedjob_workloads._studies.schemas.study_inputs import study_inputs
+from fedjob_workloads._studies.schemas.study_outline import InputOutline
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
+from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.survey.pooling import pool
 from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.test_codes import MASKS
 from tests.unit.client.tables.test_statistics import result_of

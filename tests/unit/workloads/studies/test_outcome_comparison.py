@@ -7,15 +7,15 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client.testing import _table_trainers
-from fedjob_protocol._schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.outcome_rules import Tally, uneven_arms
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
+from fedjob_workloads._studies.schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 from tests.support.disclosure.project import LocalProject
 from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.test_codes import MASKS

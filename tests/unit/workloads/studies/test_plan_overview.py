@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from fedjob_client._checks.survey_lines import column_lines
+from fedjob_workloads._tables.checks.survey_lines import column_lines
 from tests.unit.workloads.studies.papers import paper, stored_study
 from tests.unit.workloads.studies.test_report import texts
 from tests.unit.workloads.studies.trials import trial

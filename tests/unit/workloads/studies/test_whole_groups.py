@@ -8,8 +8,8 @@ import pytest
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_operator._report.document import HIDDEN
-from fedjob_protocol._formula.parser import parse
 from fedjob_workloads._studies.paper.definitions import is_fixed
+from fedjob_workloads._tables.formula.parser import parse
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.test_report import counts, named
 from tests.unit.workloads.studies.trials import trial

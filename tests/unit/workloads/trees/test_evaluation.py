@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from sklearn import metrics
 
-from fedjob_client._tables.prediction import predict_rows, read_rows
-from fedjob_client._tables.preprocessing import continued
 from fedjob_client._training.training import fitted
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import EvalConfig
+from fedjob_workloads._tables.site.prediction import predict_rows, read_rows
+from fedjob_workloads._tables.site.preprocessing import continued
 from fedjob_workloads._trees.boosting.forest import Forest
 from tests.unit.workloads.trees.sites import random_forest, surveyed, with_random_round
 

@@ -12,7 +12,6 @@ import numpy as np
 import pytest
 
 import fedjob
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
 from fedjob_operator._api.status_models import BestModel
@@ -26,6 +25,7 @@ from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._numerics.sums import to_fixed
 from fedjob_protocol._numerics.tensors import encode, sha256_of
 from fedjob_protocol.aggregator_api import RoundLog
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest
 from tests.support.builders import a_job, chain_digest, record
 from tests.support.cohorts import cohorts, study

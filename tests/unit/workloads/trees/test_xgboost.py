@@ -7,8 +7,8 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_client._tables.prediction import predict_rows, read_rows
 from fedjob_operator._api.examples import class_names
+from fedjob_workloads._tables.site.prediction import predict_rows, read_rows
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.export import _columns
 from fedjob_workloads._trees.xgboost_format.model import as_xgboost

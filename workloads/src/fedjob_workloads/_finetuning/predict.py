@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import numpy as np
-from fedjob_agent._workload import Predictions, ReceivedModel, WorkloadPredict
 from typing_extensions import override
 
-from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_agent._workload import Predictions, ReceivedModel, WorkloadPredict
+from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._policy.admission import permitted_model
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.offers import set_parameters
@@ -70,8 +70,8 @@ class FineTuningPredict(WorkloadPredict):
 
 
 def _texts(path: Path, parameters: Mapping[str, Any]) -> _NewExamples:
-    from fedjob_client._datasets.media.text_files import read_texts  # noqa: PLC0415 - imports pyarrow
-    from fedjob_client._datasets.media.text_forms import COMPANIONS  # noqa: PLC0415
+    from fedjob_workloads._tables.media.text_files import read_texts  # noqa: PLC0415 - imports pyarrow
+    from fedjob_workloads._tables.media.text_forms import COMPANIONS  # noqa: PLC0415
 
     named_columns = {name_key(parameters[role]) for role in TEXT_COLUMNS if parameters.get(role) is not None}
     # The reader adds columns such as `tools` by itself. As in training, it must not if the policy names its columns.

@@ -13,7 +13,6 @@ from fedjob_operator._api.types import dump
 from fedjob_operator._report.csv_lines import Line, field_lines, measure_lines
 from fedjob_operator._report.document import FineTuning, Report
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods import data
 from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.methods.protection import protection
@@ -24,6 +23,7 @@ from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
 from fedjob_protocol._registry.builtin import PretrainedParameters
 from fedjob_workloads._finetuning.rules import pretrained_settings
+from fedjob_workloads._tables.paper import data_methods as data
 
 
 class FineTuningReport(WorkloadReport):

@@ -14,7 +14,6 @@ from typing_extensions import override
 
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.workload import WorkloadTrainer
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -23,6 +22,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import bases, libraries
+from fedjob_workloads._tables.site.workload import WorkloadTrainer
 
 _FLOAT32_BYTES: Final = 4
 

@@ -13,8 +13,6 @@ from typing import Any, Protocol, cast
 
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Totals
 from fedjob_protocol.algorithms._interface import derived
 from fedjob_protocol.declaration import built_in
@@ -22,7 +20,9 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.rounds.gate import Gate
+from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
 from fedjob_workloads._studies.sections.order import SECTIONS
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 class FramedRows(Protocol):

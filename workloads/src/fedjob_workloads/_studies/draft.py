@@ -13,7 +13,6 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob._errors import UsageError
-from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob._manifest.request import (
     CatalogueSource,
     Draft,
@@ -28,12 +27,13 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas.families import family_traits
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
 from fedjob_workloads._studies.drafting.groups import may_compute_groups
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 
 class StudyDrafting(WorkloadDraft):

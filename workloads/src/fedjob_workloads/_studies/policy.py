@@ -15,17 +15,12 @@ from typing import Any, Final
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._policy.method_rules import algorithm_objections
 from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTerms
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._registry.builtin import STUDY_FAMILIES
-from fedjob_protocol._schemas.families import COX
-from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
-from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
@@ -33,6 +28,11 @@ from fedjob_workloads._studies.consent import rules, wording
 from fedjob_workloads._studies.consent.facts import facts_of_models
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
+from fedjob_workloads._studies.schemas.families import COX
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, study_inputs
+from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.tree import SITE
 
 _EXPRESSIONS: Final = ("formula", "subset", "propensity")
 

@@ -13,8 +13,6 @@ from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute, WorkloadReport
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.figures import study_figures
 from fedjob_workloads._studies.paper.passages import python_records, record_lists
@@ -23,6 +21,8 @@ from fedjob_workloads._studies.paper.printing import printed_lines
 from fedjob_workloads._studies.paper.spreadsheet import study_lines
 from fedjob_workloads._studies.paper.topic import RecordList
 from fedjob_workloads._studies.paper.webpage import study_page
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_result import StudyResult
 
 
 class StudyReport(WorkloadReport):

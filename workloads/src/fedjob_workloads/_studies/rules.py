@@ -15,11 +15,11 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import is_secure, num_clients
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import TrainingSetting, WorkloadRules
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import in_model
-from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
 from fedjob_workloads._studies.design.formula_problems import formula_problems
 from fedjob_workloads._studies.design.table_parameters import contradictions
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
 
 MAX_SENT_BYTES: Final = 512 << 10
 """Half of the answer in which a member gets its job."""
@@ -33,7 +33,7 @@ class StudyRules(WorkloadRules):
     preloaded_modules = (
         "fedjob_workloads._studies.trainer",
         "fedjob_workloads._studies.policy",
-        "fedjob_client._datasets.reading.preloaded",
+        "fedjob_workloads._tables.reading.preloaded",
     )
     refused_settings: ClassVar[Mapping[TrainingSetting, str]] = {
         "localBaseline": "compares predictions on held-out data, but a study with a formula estimates effects from "

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 
 
 class StudyStatisticsPart(WorkloadStatistics):

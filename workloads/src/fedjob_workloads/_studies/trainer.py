@@ -10,17 +10,10 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._tables.guard import TableGuard
-from fedjob_client._tables.pooled.submission import Analysis, CohortRows
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.source import TableJob, TableSource
-from fedjob_client._tables.workload import NamedAnalysis, Rehearsal, TrialRound, WorkloadTrainer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._schemas.study_result import with_site_names
 from fedjob_protocol._statistics.interface import with_findings
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import MAX_NOTES, TableSurvey
@@ -34,6 +27,7 @@ from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.plan.warnings import all_warnings
+from fedjob_workloads._studies.schemas.study_result import with_site_names
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description, side_by_side
 from fedjob_workloads._studies.site.guard import StudyGuard
@@ -41,6 +35,12 @@ from fedjob_workloads._studies.site.project.analysis import in_project
 from fedjob_workloads._studies.site.project.cohort import FormulaCohort
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.guard import TableGuard
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.source import TableJob, TableSource
+from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TrialRound, WorkloadTrainer
 
 
 class StudyTrainerPart(WorkloadTrainer):

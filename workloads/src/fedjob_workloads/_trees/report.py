@@ -11,7 +11,6 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_operator._api.types import dump
-from fedjob_operator._report.columns import name_of
 from fedjob_operator._report.csv_lines import Line, field_lines, measure_lines
 from fedjob_operator._report.document import ColumnImportance, Report, TreeMetrics, Trees
 from fedjob_operator._report.drawing import Figure, macros, round_chart
@@ -24,6 +23,7 @@ from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
 from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Curve
+from fedjob_workloads._tables.paper.columns import name_of
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.parameters import TreeParameters
 from fedjob_workloads._trees.report_methods import tree_methods

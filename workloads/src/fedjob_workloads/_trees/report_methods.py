@@ -10,12 +10,12 @@ from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._report.document import Trees
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods import data
 from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.protection import protection
 from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._tables.paper import data_methods as data
 from fedjob_workloads._trees.parameters import TreeParameters
 
 

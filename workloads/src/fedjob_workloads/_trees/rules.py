@@ -54,7 +54,7 @@ class TreeRules(WorkloadRules):
         "fedjob_workloads._trees.boosting.preloaded",
         "fedjob_workloads._trees.algorithm",
         "fedjob_workloads._trees.trainer",
-        "fedjob_client._datasets.reading.preloaded",
+        "fedjob_workloads._tables.reading.preloaded",
     )
 
     @override

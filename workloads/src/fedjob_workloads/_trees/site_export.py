@@ -15,12 +15,8 @@ from fedjob_agent._export import check_target_file
 from fedjob_agent._folder import AgentFolder
 from fedjob_agent._received import received_by_agent
 from fedjob_agent._workload import ModelWriter, WorkloadSiteExport
-
 from fedjob_client._datasets.downloads import local_data, local_table
-from fedjob_client._datasets.reading.reader import read_table
 from fedjob_client._policy.policy import query_of
-from fedjob_client._tables.preprocessing import wanted_by
-from fedjob_client._tables.site_table import table_settings
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import DataError, SettingsError
@@ -28,6 +24,9 @@ from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.site.preprocessing import wanted_by
+from fedjob_workloads._tables.site.site_table import table_settings
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.xgboost_format.features import FileColumn
 from fedjob_workloads._trees.xgboost_format.model import XGBOOST, as_xgboost

@@ -8,13 +8,13 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob_client._tables.guard import TableGuard
-from fedjob_client._tables.source import TableJob
-from fedjob_client._tables.workload import WorkloadTrainer
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import TrainerFactory
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.site.guard import TableGuard
+from fedjob_workloads._tables.site.source import TableJob
+from fedjob_workloads._tables.site.workload import WorkloadTrainer
 from fedjob_workloads._trees.site.forest_trainer import ForestTrainer
 from fedjob_workloads._trees.site.guard import TreeGuard
 from fedjob_workloads._trees.site.table import TreeSource, TreeTable

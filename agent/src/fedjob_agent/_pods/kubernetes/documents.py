@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from fedjob_agent._pods.kubernetes.api import Document
-
 from fedjob_client._pods.link import HOST_VARIABLE, OWN_VARIABLE, PEER_VARIABLE, PROGRAM, LinkKeys
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import SettingsError

@@ -15,6 +15,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Final, NoReturn
 
+from filelock import FileLock, Timeout
+
 from fedjob_agent._pods.kubernetes import states
 from fedjob_agent._pods.kubernetes.api import ApiError, Document, NamespaceApi
 from fedjob_agent._pods.kubernetes.documents import (
@@ -38,8 +40,6 @@ from fedjob_agent._pods.kubernetes.isolation import (
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_agent._pods.launcher import Ending, Launcher, Watch
 from fedjob_agent._policy.member_wait import MemberWait
-from filelock import FileLock, Timeout
-
 from fedjob_client._pods.link import TRAINER_PORT, Link, LinkError, LinkKeys, dial
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.pod_settings import PodSettings

@@ -8,7 +8,6 @@ from fedjob_agent._pods.kubernetes.api import Document
 from fedjob_agent._pods.kubernetes.documents import PROBE, TRAINER
 from fedjob_agent._pods.launcher import Ending
 from fedjob_agent._policy.member_wait import MemberWait
-
 from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE
 

@@ -8,7 +8,6 @@ from typing import Self
 from fedjob_agent._pods.kubernetes.api import NamespaceApi
 from fedjob_agent._pods.kubernetes.documents import JOB_LABEL, AgentPod
 from fedjob_agent._pods.kubernetes.template import check_template
-
 from fedjob_client._policy.pod_settings import read_pod_settings
 
 _log = logging.getLogger("fedjob_client.agent")

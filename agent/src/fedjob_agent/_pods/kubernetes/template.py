@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from fedjob_agent._pods.kubernetes.documents import SCRATCH_PATHS
-
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_client.errors import SettingsError
 

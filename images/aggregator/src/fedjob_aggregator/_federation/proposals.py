@@ -19,14 +19,14 @@ from fedjob_protocol._federation.entry_problems import entry_problems
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.projects import COORDINATOR, MAX_PROJECT_BYTES, Project, Proposal
 from fedjob_protocol._federation.units import offered_columns, unit_key
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_MODEL, WORKLOAD_PARTS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE, Kind
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 MAX_SHOWN: Final = 5
 MAX_LEVELS: Final = 1000

@@ -21,7 +21,6 @@ from fedjob_client._baseline.training import lone_models
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.example_table import ExampleRows
 from fedjob_client._training.baseline_files import LoneModel
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
@@ -34,6 +33,7 @@ from fedjob_protocol._numerics.patients import (
 )
 from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
 from fedjob_protocol._steps.api import StepTask
+from fedjob_workloads._tables.site.example_table import ExampleRows
 
 _log = logging.getLogger(__name__)
 

@@ -8,7 +8,6 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.baseline_files import LoneModel
 from fedjob_client.trainer import Params
 from fedjob_protocol._tables.fit import FitState
@@ -16,6 +15,7 @@ from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import State, Totals
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_protocol.strategies._newton import Newton, sums_of
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 MAX_STEPS: Final = 200
 NO_FIT: Final = "its own rows have no fit: "

@@ -10,15 +10,15 @@ import numpy as np
 
 from fedjob_client._datasets.registry import load_labels, load_owners
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._tables.example_table import ExampleTable
-from fedjob_client._tables.site_table import SiteTable, coded
-from fedjob_client._tables.statistics import usable
-from fedjob_client._tables.workload import trainer_part_of_model
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
+from fedjob_workloads._tables.site.example_table import ExampleTable
+from fedjob_workloads._tables.site.site_table import SiteTable, coded
+from fedjob_workloads._tables.site.statistics import usable
+from fedjob_workloads._tables.site.workload import trainer_part_of_model
 
 
 def survey(request: SurveyRequest) -> Survey:

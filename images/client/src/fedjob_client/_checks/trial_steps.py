@@ -17,7 +17,6 @@ from typing import Any, Final
 from fedjob_client._checks.first_round import first_round
 from fedjob_client._checks.groups import check_possible, tell_gain
 from fedjob_client._checks.pair import _update_digest
-from fedjob_client._checks.rehearsal import survey_here
 from fedjob_client._checks.script_model import check_script
 from fedjob_client._checks.script_restart import after_update
 from fedjob_client._datasets.partition import FewHeldOutError
@@ -52,6 +51,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._tables.checks.rehearsal import survey_here
 
 FATES: Final = {
     "shared": "in the job's model",

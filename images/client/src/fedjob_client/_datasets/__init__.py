@@ -1,11 +1,10 @@
 """The built-in data sets: read them from files, hold examples out, and divide them among clients.
 
-Each data set registers a function with ``@built_in``. `digits`, `mnist`, `cifar10`, `synthetic`, `npz` and `csv_table`
-give arrays at once. `table`, and ``images`` and ``texts`` in `media`, first need the survey; `fedjob_client._tables`
-does that. `reading` parses tables of all formats.
+Each data set registers a function with ``@built_in``. `digits`, `mnist`, `cifar10`, `synthetic` and `npz` give arrays.
+Tables, images and texts are read by a workload.
 
 `partition`, `users` and `whole_groups` divide one data set among the clients of a simulation. A member brings its own
-file, which a job may read only as the site's offer says (`offer`, `csv_guard`).
+file, which a job may read only as the site's `offer` says.
 
 A *grid* is a file's raw cells, a *place* is a column's position, and a *gap* is a missing value. A *side* of a split is
 training, validation or test. An example's *owner* is the index of the client that gets it.

@@ -18,7 +18,6 @@ from uuid import uuid4
 
 from fedjob_client._datasets.database_urls import RESULT_SUFFIX, untyped_twin
 from fedjob_client._datasets.offer import OfferedData
-from fedjob_client._datasets.reading.catalogs import catalog_locations
 from fedjob_client._datasets.scratch import Scratch
 from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
 from fedjob_protocol._storage.object_errors import Failure, ObjectError
@@ -26,6 +25,7 @@ from fedjob_protocol._storage.object_store import Remote
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
 from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.reading.catalogs import catalog_locations
 
 PARALLEL_FILES: Final = 8
 
@@ -56,7 +56,7 @@ def local_table(location: str, query: str | None) -> str:
     database = local_copy(location)
     if query is None:
         return database
-    from fedjob_client._datasets.databases import export_query  # noqa: PLC0415 - pyarrow, only after a fork
+    from fedjob_workloads._tables.databases.queries import export_query  # noqa: PLC0415 - pyarrow, only after a fork
 
     name = hashlib.sha256(f"{location}\0{query}".encode()).hexdigest()
     try:

@@ -13,13 +13,13 @@ from dataclasses import replace
 
 from pydantic import Field
 
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 
 class StrictTerms(Message):

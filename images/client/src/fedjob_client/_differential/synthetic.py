@@ -14,7 +14,7 @@ from typing import Any, Final, cast
 import numpy as np
 import torch
 
-from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
+from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
 from fedjob_client._differential.gradients import leaves, mapped
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import DataError

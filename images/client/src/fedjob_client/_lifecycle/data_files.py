@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 import xxhash
 
-from fedjob_client._datasets.reading.catalogs import catalog_locations
+from fedjob_workloads._tables.reading.catalogs import catalog_locations
 
 MAX_LISTED_FILES: Final = 100_000
 MAX_READ_FILES: Final = 2000

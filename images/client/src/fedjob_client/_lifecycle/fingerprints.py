@@ -29,7 +29,7 @@ from zipfile import ZipFile
 import numpy as np
 import xxhash
 
-from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._lifecycle.attributes import Attributes
 from fedjob_client._lifecycle.parts import LARGE_BYTES, Part, parts_of

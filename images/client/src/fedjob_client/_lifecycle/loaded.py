@@ -22,8 +22,6 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.reseeding import reseeded
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client._training.wrappers import current_preparation, examples_of, inner_trainer, script_of, table_of
@@ -35,6 +33,8 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._statistics.interface import Screener
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 if TYPE_CHECKING:  # they load cryptography, which a survey does not need
     from fedjob_client._differential.budget import Receipt

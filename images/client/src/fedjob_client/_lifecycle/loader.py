@@ -18,12 +18,10 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, Self, TypeAlias
 
-from fedjob_client._datasets.csv_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.shared import Results, SharedData
-from fedjob_client._datasets.table import NotSurveyedError
 from fedjob_client._files.folders import switch_client
 from fedjob_client._instrumentation.watched_settings import watched_data
 from fedjob_client._lifecycle.base_cache import BaseCache
@@ -41,9 +39,6 @@ from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import ALONE, state_name
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.trainer import TableTrainer
-from fedjob_client._tables.workload import built_in_factory
 from fedjob_client._training.algorithm import import_algorithm
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
@@ -57,6 +52,11 @@ from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
+from fedjob_workloads._tables.csv.order import column_order
+from fedjob_workloads._tables.data_set import NotSurveyedError
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.site.workload import built_in_factory
 
 Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
 """Runs the construction of a trainer; a host may take one from its cache instead."""

@@ -18,7 +18,6 @@ from pprint import pformat
 from typing import Final
 
 from fedjob_client._datasets.offer import offer_of
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._lifecycle.data_files import MAX_LISTED_FILES, DataFiles
 from fedjob_client._lifecycle.source_code import Sources, code_folders, read_script, read_sources
 from fedjob_client._policy.job_columns import column_filter, names_outcome
@@ -40,6 +39,7 @@ from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol._user_code.workspace import with_users_paths
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
+from fedjob_workloads._tables.reading.keys import name_key
 
 FOLDER: Final = "_fingerprints"
 """The subfolder of the state directory that holds the keys and first digests."""

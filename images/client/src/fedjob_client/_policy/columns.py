@@ -9,14 +9,14 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._datasets.reading.options import ColumnRule
-from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format, set_parameters
 from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._tables.summary import TABLE, Kind
+from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_workloads._tables.reading.options import ColumnRule
+from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:

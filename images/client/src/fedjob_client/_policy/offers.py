@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob_client._datasets.reading.keys import name_key
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client._policy.refusal import refuse
 from fedjob_client.errors import RefusedError
@@ -23,6 +22,7 @@ from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.reading.keys import name_key
 
 CSV: Final = "csv"
 FORMATS: Final = MappingProxyType({".csv": CSV, ".npz": "npz"})

@@ -8,8 +8,6 @@ It attaches the site's budget to the job as a `RecordDemand`, which each trainin
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._datasets.reading.terms import ColumnTerms
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.offers import set_parameters
 from fedjob_client._policy.policy import RecordRule, SitePolicy
@@ -21,6 +19,8 @@ from fedjob_protocol._policy.rules import Stage, objections
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 RULE: Final = RECORD_RULE
 FREE_PARAMETERS: Final = frozenset({"classWeights"})

@@ -4,12 +4,12 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_client._datasets.reading.table import Table
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_protocol.config import Role
+from fedjob_workloads._tables.reading.table import Table
 
 _MIN_COMPARED_EXAMPLES: Final = 10
 """Fewer examples of two clients may be equal by chance."""

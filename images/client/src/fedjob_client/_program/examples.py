@@ -14,14 +14,14 @@ from urllib.parse import unquote
 
 import numpy as np
 
-from fedjob_client._datasets.media.examples import LazyExamples, PromptAnswer
+from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.config import Role
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 _TEXT_FORMS: Final = 'a text, {"text": …}, {"prompt": …} or {"messages": [{"role": "user", "content": …}]}'
 _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxCharacters")
@@ -61,8 +61,8 @@ def pictures_of(
 
 def texts_in(name: str, content: bytes, parameters: Mapping[str, Any]) -> list[Any]:
     """Return the texts of a file, whose columns have the job's names or the usual ones."""
-    from fedjob_client._datasets.media.text_files import read_texts  # noqa: PLC0415 - pyarrow, only after a fork
-    from fedjob_client._datasets.media.text_forms import COMPANIONS  # noqa: PLC0415
+    from fedjob_workloads._tables.media.text_files import read_texts  # noqa: PLC0415 - pyarrow, only after a fork
+    from fedjob_workloads._tables.media.text_forms import COMPANIONS  # noqa: PLC0415
 
     settings = {key: parameters[key] for key in _FOR_INPUTS if key in parameters}
     # Of the job's ignored columns, keep only those that the reader could take for a part of the text.

@@ -13,13 +13,13 @@ from fedjob_client._datasets.shared import SharedData
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._program.backend import job_backend
-from fedjob_client._program.strict import guard_rows
-from fedjob_client._tables.strict.history import RowHistory
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.personal import Store, given_layers
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig, Role
+from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.strict.history import RowHistory
+from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 
 class JobLoader(TrainerLoader):

@@ -15,13 +15,10 @@ from pydantic import BaseModel, ConfigDict, Field
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from fedjob_client._datasets.media.pictures import WRITING, parse_size, read_pictures
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program import examples as _examples
 from fedjob_client._program.service import Service
 from fedjob_client._reproducibility.keras_names import numbered_anew
-from fedjob_client._tables.prediction import predict_held_out, predict_rows, read_rows
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.trainer_thread import Result
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.wrappers import table_of
@@ -31,6 +28,9 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.media.pictures import WRITING, parse_size, read_pictures
+from fedjob_workloads._tables.site.prediction import predict_held_out, predict_rows, read_rows
+from fedjob_workloads._tables.site.trainer import prepare
 
 MAX_PREDICTED_SAMPLES: Final = 10_000
 PREDICT_SECONDS: Final = 60.0
@@ -216,7 +216,7 @@ async def predict_for_table(
 
 async def predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
     """Predict for CSV files of numbers, whose columns are put into the order of the model."""
-    from fedjob_client._datasets.csv_inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
+    from fedjob_workloads._tables.csv.inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
 
     model = _last_model(service)
     config = loaded.config

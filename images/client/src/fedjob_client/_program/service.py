@@ -18,14 +18,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import aiohttp
+
 from fedjob_agent._member.answers import described
 from fedjob_agent._member.auditor import Auditor
 from fedjob_agent._member.joined import JoinedJob
 from fedjob_agent._member.mandate_guard import MandateGuard
 from fedjob_agent._member.refusal_reporter import RefusalReporter
 from fedjob_agent._policy.listed import check_listed
-
-from fedjob_client._datasets.reading.reader import load_libraries
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.audit import Proof, TaskKind
@@ -58,6 +57,7 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import TERMINATION_LOG_VARIABLE, ClientConfig
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.reading.reader import load_libraries
 
 if TYPE_CHECKING:
     from fedjob_agent._pods.training_pod import TrainingPod

@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from fedjob_agent._member.mandate_guard import GuardedWork, MandateGuard
-
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.outgoing import training_in
 from fedjob_client._policy.policy import SitePolicy

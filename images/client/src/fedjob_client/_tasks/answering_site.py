@@ -15,20 +15,20 @@ from fedjob_client._baseline.comparison import with_baseline
 from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._tasks.evaluations import evaluation_of
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._policy.workload import policy_of
-from fedjob_protocol._schemas.study_inputs import StudyInput
-from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_protocol._statistics.interface import Inquiry, Screener, Statistic
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.summary import Question, SiteSummary
+from fedjob_workloads._studies.schemas.study_inputs import StudyInput
+from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a site names it in its policy"
 

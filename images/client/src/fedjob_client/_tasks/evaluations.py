@@ -12,7 +12,6 @@ from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
@@ -22,6 +21,7 @@ from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationS
 from fedjob_protocol._numerics.scores import pooled_metrics
 from fedjob_protocol._numerics.sums import to_fixed
 from fedjob_protocol._steps.api import StepTask
+from fedjob_workloads._tables.site.trainer import prepare
 
 
 def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: StepTask) -> EvaluationView:

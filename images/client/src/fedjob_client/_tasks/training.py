@@ -23,7 +23,6 @@ from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import watching_globals
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.gpu_check import check_gpu_use
 from fedjob_client._tasks.training_checks import check_scales, check_training, check_training_of_table
@@ -47,6 +46,7 @@ from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_workloads._tables.site.trainer import prepare
 
 _HIDDEN_STEPS: Final = {
     "fedjob_client.sklearn": "scikit-learn's estimators",

@@ -12,8 +12,6 @@ import numpy as np
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._tables.preprocessing import continued
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.lanes import group_of, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
@@ -26,6 +24,8 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
+from fedjob_workloads._tables.site.preprocessing import continued
+from fedjob_workloads._tables.site.trainer import prepare
 
 LARGE_SCALE: Final = 10.0
 """Features with a root mean square up to this are never refused."""

@@ -20,7 +20,6 @@ from fedjob_client._differential.support import check_settings
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
@@ -41,6 +40,7 @@ from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_workloads._tables.site.trainer import prepare
 
 MAX_LANE_BYTES: Final = 256 << 20
 """A group trains as soon as its lanes hold this much."""

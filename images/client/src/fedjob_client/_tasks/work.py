@@ -19,8 +19,6 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.state_files import EVALUATION, EXTRA_EVALUATION, TRAINING
 from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tables.site_table import Rows
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.metrics import MetricsRecorder
@@ -37,6 +35,8 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol.algorithms import DisclosureError, Query
+from fedjob_workloads._tables.site.site_table import Rows
+from fedjob_workloads._tables.site.trainer import prepare
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

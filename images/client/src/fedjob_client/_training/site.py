@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client._tables.rows import PreparedRows, smallest_group
 from fedjob_client._training.encoding import EncodedUpdate, encode_update
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.personal import Folder
@@ -34,6 +33,7 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._steps.tracebacks import is_raised_by_engine
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
+from fedjob_workloads._tables.site.rows import PreparedRows, smallest_group
 
 Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingReport]]
 """Runs the trainer with a correction of its gradients, and the weight of a proximal term."""

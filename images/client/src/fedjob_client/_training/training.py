@@ -28,8 +28,6 @@ from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, unread_training
 from fedjob_client._reproducibility import nondeterminism
-from fedjob_client._tables.preprocessing import continued
-from fedjob_client._tables.trainer import prepare
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client._training.description import described
 from fedjob_client._training.encoding import EncodedUpdate, encode_update, encode_weights, evenly_spaced
@@ -80,6 +78,8 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.algorithms import Training
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
+from fedjob_workloads._tables.site.preprocessing import continued
+from fedjob_workloads._tables.site.trainer import prepare
 
 CPU_INFO: Final = Path("/proc/cpuinfo")
 MAX_KEPT_EPOCHS: Final = 1000

@@ -13,11 +13,11 @@ instead of these functions.
 from typing import Any
 
 from fedjob_client._scripts.trainer import ScriptTrainer
-from fedjob_client._tables.example_trainer import ExampleTrainer
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client._training.personal import Personal
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 
 def table_of(trainer: Trainer | None) -> TableTrainer | None:

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client.errors import TrainerError
 
 _OWN_LOADER = "write make_loader, and read each example of self.data.train.x and self.data.test.x there"

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
 
-from fedjob_client._datasets.media.examples import LazyExamples
+from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._gpu import named
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of

@@ -5,7 +5,7 @@ from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.group_data import effective_data
-from fedjob_protocol._survey.warnings import copied
+from fedjob_workloads._tables.survey.warnings import copied
 
 
 def compare_rows(context: Context) -> Step | None:

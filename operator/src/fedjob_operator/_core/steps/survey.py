@@ -50,12 +50,12 @@ from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
 from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening, is_screened
-from fedjob_protocol._statistics.survey import PooledSurvey, SurveyStatistic
-from fedjob_protocol._survey.mismatches import Findings
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.survey.mismatches import Findings
+from fedjob_workloads._tables.survey.statistic import PooledSurvey, SurveyStatistic
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096

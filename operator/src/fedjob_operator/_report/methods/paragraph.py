@@ -6,12 +6,12 @@ The paragraph describes the data, the training, the privacy measures and the eva
 from collections.abc import Mapping
 
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods import data
 from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.protection import protection
-from fedjob_operator._report.methods.regression import limitations
 from fedjob_operator._report.methods.training import training
 from fedjob_protocol._tables.summary import Outcome
+from fedjob_workloads._tables.paper import data_methods as data
+from fedjob_workloads._tables.paper.regression_methods import limitations
 
 
 def methods_paragraph(results: JobResults, metrics: Mapping[str, float]) -> str:

@@ -1,7 +1,7 @@
 """The title of a report, and the names of model, outcome and software that its sentences share."""
 
-from fedjob_operator._report.columns import spelling
 from fedjob_operator._report.job_results import JobResults
+from fedjob_workloads._tables.paper.columns import spelling
 
 
 def title(results: JobResults) -> str:

@@ -11,9 +11,9 @@ from fedjob_operator._api.resolve import scripts_of
 from fedjob_operator._api.types import dump
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
-from fedjob_operator._report.methods.regression import assumptions, reports_effects, withholds_intervals
 from fedjob_operator._report.redaction import shown_strategy
 from fedjob_protocol._tables.fit import NEWTON, Fit, FitState
+from fedjob_workloads._tables.paper.regression_methods import assumptions, reports_effects, withholds_intervals
 
 _NEWTON: Final = (
     "Newton's method on the sums of the sites' scores and information matrices, which are those of the pooled rows"

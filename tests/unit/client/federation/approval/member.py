@@ -4,7 +4,6 @@ import json
 from contextlib import asynccontextmanager
 
 from fedjob_agent._member.mandated import with_mandate
-
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._tasks.transfer.aggregator import open_session
 from fedjob_client.settings import Settings

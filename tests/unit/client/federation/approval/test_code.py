@@ -3,8 +3,8 @@
 import sys
 
 import pytest
-from fedjob_agent._approval.desk import Desk
 
+from fedjob_agent._approval.desk import Desk
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._privacy.secure_api import digest_of as signed_digest
 from fedjob_protocol._user_code.archive import digest_of, pack

@@ -7,10 +7,10 @@ import sys
 from datetime import UTC, datetime
 
 import pytest
+
 from fedjob_agent._approval.description import described
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._jobs import SiteJobs
-
 from fedjob_client._command import main
 from fedjob_protocol._policy.workload import policy_of
 from tests.unit.client.federation.approval.hospital import (

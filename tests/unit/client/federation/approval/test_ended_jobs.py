@@ -5,16 +5,16 @@ import sqlite3
 from contextlib import closing
 
 import pytest
+
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.records import RECORD_FILE
 from fedjob_agent._jobs import SiteJobs
 from fedjob_agent._migration import migrate
 from fedjob_agent._received import received_by_agent
 from fedjob_agent._results import RECEIPT, fetch_results
-
 from fedjob_client._policy.mandate import state_name
-from fedjob_client._tables.strict.studies import FILE as HISTORY_FILE
 from fedjob_client.errors import RefusedError
+from fedjob_workloads._tables.strict.studies import FILE as HISTORY_FILE
 from tests.unit.client.federation.approval.hospital import COLUMNS, a_study, an_analysis
 from tests.unit.client.federation.test_results import Hub
 from tests.unit.client.policy.strict_member import ACCEPTED, Member

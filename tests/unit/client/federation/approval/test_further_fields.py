@@ -4,12 +4,12 @@ import json
 from pathlib import Path
 
 import pytest
-from fedjob_agent._approval.computation import computation_lines
-from fedjob_agent._member.auditor import Auditor, asked_subject
-from fedjob_agent._policy import manifest
 from pydantic import create_model
 
 from fedjob._manifest.reading import load_manifest
+from fedjob_agent._approval.computation import computation_lines
+from fedjob_agent._member.auditor import Auditor, asked_subject
+from fedjob_agent._policy import manifest
 from fedjob_client._lifecycle.loader import TrainerLoader, job_digest
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE

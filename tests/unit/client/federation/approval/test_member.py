@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
-from fedjob_agent._member.task_history import MAX_MODELS, MAX_QUESTIONS
 
+from fedjob_agent._member.task_history import MAX_MODELS, MAX_QUESTIONS
 from fedjob_client._secure.job import site_identity
 from fedjob_protocol._codes import routes
 from fedjob_protocol._numerics.tensors import encode

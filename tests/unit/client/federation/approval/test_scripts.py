@@ -1,9 +1,9 @@
 """A site runs a script only with the arguments that it has listed or approved, and only the file that it has read."""
 
 import pytest
+
 from fedjob_agent._member.auditor import asked_subject
 from fedjob_agent._policy.manifest import decisions
-
 from fedjob_client._lifecycle.source_code import read_script
 from fedjob_client._policy.mandate import state_name
 from fedjob_client.errors import RefusedError

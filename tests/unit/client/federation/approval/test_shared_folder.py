@@ -7,9 +7,9 @@ from contextlib import suppress
 from functools import partial
 
 import pytest
+
 from fedjob_agent._member.registration import kept_secret
 from fedjob_agent._policy.policy_file import read_site
-
 from fedjob_client._differential.budget import Budget, site_epsilon
 from fedjob_client._differential.errors import BudgetSpentError
 from fedjob_client._differential.ledger import Step, data_ledger

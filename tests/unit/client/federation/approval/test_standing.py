@@ -6,13 +6,13 @@ from datetime import UTC, date, datetime
 from itertools import count
 
 import pytest
+
 from fedjob_agent._approval import assessment, standing_review
 from fedjob_agent._approval.standing import StandingStore, terms_of
 from fedjob_agent._approval.standing_limits import Limits
 from fedjob_agent._page.history import events
 from fedjob_agent._page.waiting import pending_decisions
 from fedjob_agent._policy.member_wait import MemberWait, store_wait
-
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client._policy.pod_settings import PODS_VARIABLE
 from fedjob_client.errors import SettingsError

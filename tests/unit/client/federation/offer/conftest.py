@@ -1,5 +1,7 @@
 import pytest
-from fedjob_agent._offer import profiles, profiling
+
+from fedjob_agent._offer import profiles
+from fedjob_workloads._tables.offering import profiling
 
 
 @pytest.fixture(autouse=True)

@@ -10,10 +10,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.draft import consent_lines, draft_policy
 from fedjob_agent._policy.policy_file import read_site
-
 from fedjob_client.errors import ClientError
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._tables.summary import Question

@@ -2,17 +2,17 @@
 
 import numpy as np
 import pytest
+
+from fedjob import Job
+from fedjob._manifest.request import TablesRequest
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.editing import _check_fit
 from fedjob_agent._offer.profiles import read_profiles
-
-from fedjob import Job
-from fedjob._manifest.proposals import with_proposals
-from fedjob._manifest.request import TablesRequest
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._tables.personal_columns import personal_columns
 from fedjob_client.errors import DataError
-from fedjob_protocol._survey.pooling import pool
+from fedjob_workloads._tables.drafting.proposals import with_proposals
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.site.personal_columns import personal_columns
+from fedjob_workloads._tables.survey.pooling import pool
 from tests.support.visits import names, visits, written
 from tests.unit.client.datasets.test_reading import read
 from tests.unit.client.federation.offer.test_draft import Drafted

@@ -4,8 +4,8 @@ import json
 
 import numpy as np
 import pytest
-from fedjob_agent._offer.catalogue import site_offer
 
+from fedjob_agent._offer.catalogue import site_offer
 from fedjob_protocol._tables.summary import Question
 from tests.support.visits import names, visits
 from tests.unit.client.federation.offer.test_draft import OFFER, Drafted

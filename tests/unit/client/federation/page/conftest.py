@@ -1,6 +1,6 @@
 import pytest
-from fedjob_agent._page.running import page_url, serving_steward
 
+from fedjob_agent._page.running import page_url, serving_steward
 from tests.support.web_site import web_site
 from tests.unit.client.federation.projects.site import ProjectSite
 

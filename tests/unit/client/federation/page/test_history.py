@@ -1,8 +1,8 @@
 """The audit log in words."""
 
 import pytest
-from fedjob_agent._page.history import events
 
+from fedjob_agent._page.history import events
 from fedjob_client._policy.audit import ROW_COUNT, Entry
 
 

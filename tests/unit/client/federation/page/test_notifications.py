@@ -7,8 +7,8 @@ import ssl
 
 import pytest
 from aiosmtpd.controller import Controller
-from fedjob_agent._page.notifications import notify_once, send_test
 
+from fedjob_agent._page.notifications import notify_once, send_test
 from fedjob_client.errors import SettingsError
 from tests.support.certificates import make_certificate
 from tests.support.tcp_ports import free_port

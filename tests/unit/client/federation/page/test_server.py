@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 import pytest
 import requests
+
 from fedjob_agent._page.running import page_url, serving_steward
 from fedjob_agent._policy.member_wait import MemberWait, store_wait
-
 from fedjob_client.errors import SettingsError
 from tests.unit.client.federation.approval.hospital import SECURE, a_study
 from tests.unit.client.federation.projects.site import NAME, a_project

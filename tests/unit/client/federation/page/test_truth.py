@@ -1,8 +1,8 @@
 """In a real browser, the steward's page shows all that the terminal does, and only what has happened."""
 
 import pytest
-from fedjob_agent._outage import note_contact
 
+from fedjob_agent._outage import note_contact
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._user_code.archive import digest_of, pack
 from tests.support.browser import browser_tab

@@ -4,12 +4,12 @@ import asyncio
 from datetime import UTC, datetime
 
 import pytest
+
 from fedjob_agent import _loop as loop
 from fedjob_agent._approval import assessment
 from fedjob_agent._members import Members
 from fedjob_agent._projects import ending
 from fedjob_agent._transport import HubError
-
 from fedjob_protocol._federation.site_api import Notice
 from tests.support.waiting import async_wait_until
 from tests.unit.client.federation.projects.site import NAME

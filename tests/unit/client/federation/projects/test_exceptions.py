@@ -1,6 +1,7 @@
 """The screen of an exception has the site's own groups. Ages are 30 to 69, four times each."""
 
 import pytest
+
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._page.screens import job_screen
 

@@ -1,9 +1,9 @@
 """How a steward reads a project's list, and extends it by approving the analyses that wait."""
 
 import pytest
+
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._page.waiting import pending_decisions
-
 from fedjob_client._policy.project_history import ProjectHistory
 from tests.unit.client.federation.approval.hospital import a_study
 from tests.unit.client.federation.projects.site import NAME, ProjectSite, a_project

@@ -1,9 +1,9 @@
 """The Job of a training pod, and the templates that a site may give it."""
 
 import pytest
+
 from fedjob_agent._pods.kubernetes.documents import AgentPod, PodOrder, training_job
 from fedjob_agent._pods.kubernetes.template import check_template
-
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import SettingsError
 

@@ -11,10 +11,10 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from socketserver import BaseRequestHandler, UDPServer
 
 import pytest
+
 from fedjob_agent._pods.kubernetes import isolation, listener, network, probe
 from fedjob_agent._pods.kubernetes.isolation import UnprovenError, Way, policy_problem, release_if_isolated
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target
-
 from fedjob_client._pods.link import HOST_VARIABLE, LinkError, LinkKeys, dial
 from tests.support.waiting import wait_until
 

@@ -1,9 +1,9 @@
 """What a pod waits for and why it has ended, from the words of Kubernetes."""
 
 import pytest
+
 from fedjob_agent._pods.kubernetes import states
 from fedjob_agent._pods.launcher import Ending
-
 from fedjob_protocol._federation.jobs import PodWait
 
 JOB = {"metadata": {"name": "training-1"}, "spec": {}}

@@ -3,9 +3,9 @@ from unittest import mock
 
 import pytest
 
-from fedjob_client._cohort import changes
-from fedjob_client._cohort.program import outcome_json
 from fedjob_client._tasks.transfer.aggregator import open_session
+from fedjob_workloads._tables.cohort import changes
+from fedjob_workloads._tables.cohort.program import outcome_json
 from tests.unit.client.program.project.sites import Sites
 
 

@@ -5,10 +5,9 @@ from dataclasses import replace
 
 import numpy as np
 import pandas as pd
+
 from fedjob_agent._member.mandated import with_mandate
 from fedjob_agent._policy.policy_file import read_site
-
-from fedjob_client._cohort import changes
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate, ProjectMandate
 from fedjob_client._policy.policy import SecureRule
 from fedjob_client._policy.project_history import ProjectHistory
@@ -25,10 +24,11 @@ from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
 from fedjob_protocol._privacy.secure_api import seal_of
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening
-from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import Totals
+from fedjob_workloads._tables.cohort import changes
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.support.parties import Member
 
 SITES = ("north", "south", "east")

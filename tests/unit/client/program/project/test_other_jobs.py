@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from fedjob_client._tables.strict.history import FILE, RowHistory
 from fedjob_protocol._messages.screening_api import Transcript
-from fedjob_protocol._statistics.survey import SurveyStatistic
 from fedjob_protocol._tables.summary import Question
+from fedjob_workloads._tables.strict.history import FILE, RowHistory
+from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.unit.client.program.project.sites import SITES, SiteRefusalError
 
 NEEDS_COVER = "pressure ~ age + sex"

@@ -4,21 +4,21 @@ from dataclasses import replace
 
 import numpy as np
 
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._datasets.table import TableParameters
 from fedjob_client._policy.admission import permitted
-from fedjob_client._tables.pooled.judge import judge
-from fedjob_client._tables.pooled.ledger import Ledger
-from fedjob_client._tables.pooled.submission import Terms
-from fedjob_client._tables.pooled.withdrawal import hiding_set
-from fedjob_client._tables.source import TableJob
-from fedjob_client._tables.workload import cohort_rows, trainer_part_of
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol.wire import MAX_MESSAGE
+from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.pooled.judge import judge
+from fedjob_workloads._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.pooled.submission import Terms
+from fedjob_workloads._tables.pooled.withdrawal import hiding_set
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.site.source import TableJob
+from fedjob_workloads._tables.site.workload import cohort_rows, trainer_part_of
 from tests.unit.client.policy.strict_member import Member, study
 
 LEVELS = {"ill": [0, 1], "sex": ["female", "male"], "a": [0, 1], "b": [0, 1], "stage": [1, 2, 3]}

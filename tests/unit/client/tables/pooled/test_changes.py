@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
-from fedjob_client._tables.pooled import withdrawal
-from fedjob_client._tables.pooled.algebra import scaled
-from fedjob_client._tables.pooled.isolation import IsolationSearch
-from fedjob_client._tables.pooled.withdrawal import hiding_set
+from fedjob_workloads._tables.pooled import withdrawal
+from fedjob_workloads._tables.pooled.algebra import scaled
+from fedjob_workloads._tables.pooled.isolation import IsolationSearch
+from fedjob_workloads._tables.pooled.withdrawal import hiding_set
 from tests.unit.client.tables.pooled.sites import LEVELS, Sites, made_up
 from tests.unit.client.tables.pooled.test_rules import SMALL, with_a
 

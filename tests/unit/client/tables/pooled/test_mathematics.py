@@ -5,12 +5,12 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from fedjob_client._tables.pooled.algebra import scaled, telling_rows
-from fedjob_client._tables.pooled.depth import depths
-from fedjob_client._tables.pooled.isolation import IsolationSearch
-from fedjob_client._tables.pooled.ledger import EVERYONE, Part
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project.rows import FormulaRows
+from fedjob_workloads._tables.pooled.algebra import scaled, telling_rows
+from fedjob_workloads._tables.pooled.depth import depths
+from fedjob_workloads._tables.pooled.isolation import IsolationSearch
+from fedjob_workloads._tables.pooled.ledger import EVERYONE, Part
 
 
 def small_matrices(rows_of_a_patient):

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import cast
 
 from fedjob_agent._checks.member import example_lines, surveyed_examples
-
 from fedjob_client._differential.support import check_settings
 from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy

@@ -11,12 +11,8 @@ from typing import Any
 
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._manifest.checks import check_objects
-from fedjob._manifest.declared_columns import surveyed_classes
 from fedjob._manifest.document import check_privacy, data_and_groups, new_document
-from fedjob._manifest.proposals import is_overridden
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.rehearsal import rehearse, without_privacy
-from fedjob._manifest.rehearsal_result import Rehearsal
 from fedjob._manifest.request import Draft, ExamplesRequest
 from fedjob._manifest.site_names import has_duplicates
 from fedjob._observer import option
@@ -25,6 +21,10 @@ from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec
+from fedjob_workloads._tables.drafting.declared_columns import surveyed_classes
+from fedjob_workloads._tables.drafting.proposals import is_overridden
+from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
+from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 
 def draft_fine_tuning(request: ExamplesRequest) -> Draft:

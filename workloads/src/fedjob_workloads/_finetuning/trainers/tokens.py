@@ -9,11 +9,11 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple
 
-from fedjob_client._datasets.media.chat_messages import prompt_length
-from fedjob_client._datasets.media.examples import PromptAnswer
+from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client.errors import DataError
 from fedjob_workloads._finetuning.trainers.chat_template import ASSISTANT, USER, Chat, encoded, rendered, turn_format
 from fedjob_workloads._finetuning.trainers.chat_turns import check_written, earlier_answers, last_answer
+from fedjob_workloads._tables.media.chat_messages import prompt_length
 
 
 class Tokens(NamedTuple):

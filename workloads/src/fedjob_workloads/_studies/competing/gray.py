@@ -12,8 +12,8 @@ from typing import Any
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_workloads._studies.competing.aalen_johansen import before
+from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
 from fedjob_workloads._studies.survival.kaplan_meier import excess_test
 
 

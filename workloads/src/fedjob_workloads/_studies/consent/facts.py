@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._policy.terms import Consents
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._schemas.study_parameters import FurtherModel
-from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_parameters import FurtherModel
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.terms import distinct
 
 
 def fits_of(selection: Selection) -> list[Selection]:

@@ -10,14 +10,14 @@ from typing import Final
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_terms import offered_consents
-from fedjob_protocol._formula.sites import names_sites
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._policy.method_rules import alternatives
 from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
-from fedjob_protocol._schemas.study_selection import Selection, select
-from fedjob_protocol._schemas.study_settings import StudySettings
-from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._studies.schemas.study_selection import Selection, select
+from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._tables.formula.sites import names_sites
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import SITE, Node
 
 ALLOW: Final = "set statistics.allowEventTimes in the site's policy"
 USE_GRID: Final = "round the times with strategy.parameters.timeGrid"

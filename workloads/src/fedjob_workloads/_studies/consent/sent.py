@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_inputs import InputKind, study_inputs
-from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_workloads._studies.consent.facts import StudyAtSite
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, sum_kind
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, study_inputs
+from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._tables.formula.tree import SITE
 
 
 def _inputs(facts: StudyAtSite) -> set[InputKind]:

@@ -15,13 +15,13 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._formula import functions, sites
-from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._tables.formula import functions, sites
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 
 _CONSTANTS: Final = {"TRUE": 1.0, "FALSE": 0.0, "Inf": np.inf, "NA": np.nan}
 _UNARY: Final[Mapping[str, Callable[[Floats], Floats]]] = {

@@ -6,8 +6,8 @@ the levels of that column, and the second model must still take it as a number.
 
 from collections.abc import Mapping
 
-from fedjob_protocol._formula import functions
-from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula import functions
 
 
 def factor_columns(selection: Selection) -> frozenset[str]:

@@ -7,10 +7,10 @@ parameters, so that the stored results of such a study still open.
 from collections.abc import Iterator
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import operands, uncoded
-from fedjob_protocol._formula.terms import Formula, Term, distinct, label
-from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.functions import operands, uncoded
+from fedjob_workloads._tables.formula.terms import Formula, Term, distinct, label
+from fedjob_workloads._tables.formula.tree import Node
 
 
 def formula_problems(selection: Selection) -> Iterator[str]:

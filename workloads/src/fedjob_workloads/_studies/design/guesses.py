@@ -8,10 +8,10 @@ The *codes* are the kinds of numbers that a model's outcome has.
 
 from collections.abc import Collection, Iterator
 
-from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import key_among, value_key
 from fedjob_workloads._studies.design.outcome import Outcome, PlanOutcome, has_single_code
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.tree import Node
 
 
 def guess_problems(selection: Selection, outcome: Outcome, codes: Collection[str], plan: PlanOutcome) -> Iterator[str]:

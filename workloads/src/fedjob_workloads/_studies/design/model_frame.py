@@ -12,15 +12,15 @@ from typing import Any, Protocol, TypeVar, cast
 
 import numpy as np
 
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import patients_by_value, patients_of
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 _Cached = TypeVar("_Cached")
 

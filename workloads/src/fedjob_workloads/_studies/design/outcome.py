@@ -16,18 +16,18 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.derived import visible_columns
-from fedjob_protocol._formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical, source_column
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.families import COX, family_traits
-from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_settings import StudySettings
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.schemas.families import COX, family_traits
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._tables.formula.derived import visible_columns
+from fedjob_workloads._tables.formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical, source_column
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 OUTCOME_CODES: Final = ("0", "1", "2", "other", "negative", "fraction")
 """Flags for the numbers of an outcome. A site raises the first three only if it has no other number."""

@@ -7,7 +7,7 @@ out would be ignored. The operator refuses them in a manifest, and a site refuse
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from fedjob_protocol._formula.unsupported import IMPUTATION
+from fedjob_workloads._tables.formula.unsupported import IMPUTATION
 
 _FOR_PREDICTIONS: Final = (
     "label",

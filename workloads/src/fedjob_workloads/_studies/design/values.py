@@ -11,10 +11,10 @@ from typing import Any, Literal, Self
 
 import numpy as np
 
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.keys import is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 
 @dataclass(frozen=True, slots=True)

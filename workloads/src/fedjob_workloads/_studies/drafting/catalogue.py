@@ -12,14 +12,6 @@ from typing import Any
 from fedjob._errors import DataError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
-from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
-from fedjob._federation.table_draft import (
-    declare_columns,
-    finished_draft,
-    ignore_partial_columns,
-    unknown_values_error,
-    with_sites,
-)
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
 from fedjob._observer import option
@@ -28,9 +20,6 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, offered_columns, used_columns
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.consent.rules import withholds_curves
@@ -38,6 +27,17 @@ from fedjob_workloads._studies.design.outcome import PlanOutcome, outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
+from fedjob_workloads._tables.catalogue.table_draft import (
+    declare_columns,
+    finished_draft,
+    ignore_partial_columns,
+    unknown_values_error,
+    with_sites,
+)
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDraft:

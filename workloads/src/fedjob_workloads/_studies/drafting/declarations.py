@@ -9,14 +9,14 @@ import json
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from fedjob._federation.column_checks import declared_categories
-from fedjob._federation.offered_values import all_values, is_textual, is_usable, name_of
 from fedjob_protocol._federation.units import Columns, listed_keys
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.factors import factor_columns
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.catalogue.column_checks import declared_categories
+from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
 
 
 def surveyed_keys(selections: Collection[Selection]) -> set[str]:

@@ -18,9 +18,9 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
-from fedjob_protocol._formula.functions import is_form_of
-from fedjob_protocol._schemas.families import ORDINAL
-from fedjob_protocol._schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.families import ORDINAL
+from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._tables.formula.functions import is_form_of
 
 ROUNDS: Final = 1000
 """A study ends when it has its results, so this limit only has to be enough for any."""

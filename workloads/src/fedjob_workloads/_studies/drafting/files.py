@@ -12,24 +12,29 @@ from functools import cache, partial
 from typing import Any, Final
 
 from fedjob._errors import DataError
-from fedjob._manifest.declared_columns import DECLARED_NOTE, level_names, rare_value_notes, surveyed_values
 from fedjob._manifest.document import check_privacy
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.rehearsal import rehearse, with_workload_errors, without_privacy
 from fedjob._manifest.request import Draft, TablesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.tree import column as column_node
-from fedjob_protocol._schemas.families import family_traits
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import in_model
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._tables.drafting.declared_columns import (
+    DECLARED_NOTE,
+    level_names,
+    rare_value_notes,
+    surveyed_values,
+)
+from fedjob_workloads._tables.drafting.rehearsal import rehearse, with_workload_errors, without_privacy
+from fedjob_workloads._tables.formula.tree import column as column_node
 
 _NO_VALUE: Final = "(no value)"
 """The only category of a column whose models have no rows. A manifest has to list one."""

@@ -15,11 +15,11 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import are_unbounded
-from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates
 from fedjob_workloads._studies.rounds.task import Memory
+from fedjob_workloads._studies.schemas.study_result import Effect
 
 ALIASED: Final = "it needs a coefficient that cannot be told apart from others, as if a group lacks an arm (collinear)"
 UNBOUNDED: Final = "it needs a coefficient without a finite estimate, as if a group has no events (separation)"

@@ -17,7 +17,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_workloads._studies.consent import sent
@@ -28,6 +27,7 @@ from fedjob_workloads._studies.effects.own_intercept import OwnIntercept, own_in
 from fedjob_workloads._studies.effects.treatment import Treatment
 from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 MEANS: Final = "means"
 UNDEFINED: Final = "undefined"

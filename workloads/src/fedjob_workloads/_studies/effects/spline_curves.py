@@ -12,13 +12,8 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_protocol._formula.functions import Levels, bound, knots, source_column
-from fedjob_protocol._formula.terms import distinct, label
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.sums import LARGEST
-from fedjob_protocol._schemas.study_effects import EstimatedCurve, Spline, follows_from
-from fedjob_protocol._schemas.study_result import Part
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.evaluation import evaluate
@@ -26,6 +21,11 @@ from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.effects.contrasts import Fitted
+from fedjob_workloads._studies.schemas.study_effects import EstimatedCurve, Spline, follows_from
+from fedjob_workloads._studies.schemas.study_result import Part
+from fedjob_workloads._tables.formula.functions import Levels, bound, knots, source_column
+from fedjob_workloads._tables.formula.terms import distinct, label
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 POINTS: Final = 41
 MAX_GROUPS: Final = 6

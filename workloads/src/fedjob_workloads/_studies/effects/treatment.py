@@ -16,10 +16,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import Levels, source_column
-from fedjob_protocol._formula.terms import Term
-from fedjob_protocol._formula.tree import SITE, FormulaError, Node
-from fedjob_protocol._schemas.study_effects import containing, follows_from
 from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -28,6 +24,10 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_effects import containing, follows_from
+from fedjob_workloads._tables.formula.functions import Levels, source_column
+from fedjob_workloads._tables.formula.terms import Term
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 
 TREATMENT: Final = "arms"
 MAX_ARMS: Final = 20

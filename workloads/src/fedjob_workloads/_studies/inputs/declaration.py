@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob_protocol._schemas.study_outline import SiteOutline
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import SumKind
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
 
 _KINDS: Final = {
     "quartiles": sent.input_quartiles,

@@ -10,14 +10,14 @@ from functools import partial
 from typing import TypeAlias
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
-from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._survey import warnings as _warnings
-from fedjob_protocol._survey.mismatches import Findings
-from fedjob_protocol._survey.rules import CODINGS
-from fedjob_protocol._survey.warnings import _AS_GAP, CHECK_UNIT, GAP_OR_VALID, RECODE, SOME_SITE
 from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, share_flag, sites_by_flag
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
 from fedjob_workloads._studies.survival.advice import competing_events
+from fedjob_workloads._tables.survey import warnings as _warnings
+from fedjob_workloads._tables.survey.mismatches import Findings
+from fedjob_workloads._tables.survey.rules import CODINGS
+from fedjob_workloads._tables.survey.warnings import _AS_GAP, CHECK_UNIT, GAP_OR_VALID, RECODE, SOME_SITE
 
 _SitesWith: TypeAlias = Callable[[InputFlag | tuple[int, int]], str]
 """Returns the sites that have raised a flag or a coding for one input."""

@@ -14,10 +14,6 @@ from statistics import median
 from typing import Final
 
 from fedjob_protocol._numerics.sums import added
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
-from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
-from fedjob_protocol._survey.flags import NEARLY_FAR
-from fedjob_protocol._survey.rules import BEYOND_CHANCE, CODINGS, ENOUGH_ROWS, Sample, is_far
 from fedjob_workloads._studies.inputs.totals import (
     PooledInput,
     PooledOutline,
@@ -25,6 +21,10 @@ from fedjob_workloads._studies.inputs.totals import (
     outline_sums,
     pooled_outline,
 )
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_workloads._tables.survey.flags import NEARLY_FAR
+from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE, CODINGS, ENOUGH_ROWS, Sample, is_far
 
 OTHER_SHARE: Final = "other_share"
 """The flag of a site that keeps a very different share of its rows."""

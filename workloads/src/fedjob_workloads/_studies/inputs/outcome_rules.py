@@ -12,12 +12,12 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_outcomes import MANY_GAPS, AskedOutcome
-from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._survey.rules import BEYOND_CHANCE
 from fedjob_protocol._tables.summary import MIN_CELL
+from fedjob_workloads._studies.schemas.study_outcomes import MANY_GAPS, AskedOutcome
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE
 
 CAUSES: Final = ("event", "competing", "neither")
 SHARES: Final = (0.02, 0.05, 0.1, 0.2, 0.4)

@@ -13,24 +13,31 @@ from typing import Any, Final, TypeAlias
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.sums import is_blinded
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_outcomes import MANY_GAPS, MAX_ARMS, Arm, AskedOutcome, AskedOutcomes, OutcomeCounts
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import in_model
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Inquiry, StatisticSite, SurveyCheck
-from fedjob_protocol._statistics.survey import distinct_names
-from fedjob_protocol._survey.mismatches import Findings
-from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_workloads._studies.inputs import outcome_rules as rules
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_outcomes import (
+    MANY_GAPS,
+    MAX_ARMS,
+    Arm,
+    AskedOutcome,
+    AskedOutcomes,
+    OutcomeCounts,
+)
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.survey.mismatches import Findings
+from fedjob_workloads._tables.survey.statistic import distinct_names
+from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
 _LEFT_OUT: Final = "these rows are left out, which can bias the estimates"
 OutcomeState: TypeAlias = Inquiry[AskedOutcomes, Findings]

@@ -15,16 +15,7 @@ from typing import Any, Final, TypeAlias
 from typing_extensions import override
 
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_inputs
-from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._statistics.comparison import may_compare
 from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Inquiry, StatisticSite, SurveyCheck
-from fedjob_protocol._statistics.survey import distinct_names
-from fedjob_protocol._survey.flags import THIS_SITE
-from fedjob_protocol._survey.mismatches import Findings
-from fedjob_protocol._survey.warnings import CHECK_UNIT
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
@@ -38,6 +29,15 @@ from fedjob_workloads._studies.inputs.totals import (
     outline_sums,
     pooled_outline,
 )
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput, plan_inputs
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._tables.survey.comparison import may_compare
+from fedjob_workloads._tables.survey.flags import THIS_SITE
+from fedjob_workloads._tables.survey.mismatches import Findings
+from fedjob_workloads._tables.survey.statistic import distinct_names
+from fedjob_workloads._tables.survey.warnings import CHECK_UNIT
 
 _OMISSION: Final = "the sites were not compared in the subset, dates and computed terms"
 

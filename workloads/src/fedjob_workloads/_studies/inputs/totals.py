@@ -14,10 +14,16 @@ from typing import Final
 from pydantic import Field
 
 from fedjob_protocol._numerics.sums import from_fixed, is_blinded, to_fixed
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput
-from fedjob_protocol._schemas.study_outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message, is_absent
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.study_outline import (
+    LARGEST_FIGURE,
+    VALUE_HASHES,
+    KeptRows,
+    Quartiles,
+    SiteOutline,
+)
 
 _HASHES_PER_SUM: Final = 8
 _BITS_PER_HASH: Final = 24

@@ -11,7 +11,6 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.mixed.linear import RestrictedFit
@@ -22,6 +21,7 @@ from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 EXTREME_DEVIATION: Final = 4.0
 """The standard deviation of the sites' log odds above which the quadrature may be inexact."""

@@ -8,19 +8,19 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._tables.prediction import read_new_rows
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.tree import SITE, FormulaError
-from fedjob_protocol._schemas.study_equation import Equation
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.prediction.calculation import predicted
+from fedjob_workloads._studies.schemas.study_equation import Equation
 from fedjob_workloads._studies.site.table import column_values
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.prediction import read_new_rows
 
 
 def read_inputs(equation: Equation, objects: Any, files: Mapping[str, bytes], id_column: str | None = None) -> Table:

@@ -11,9 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
-from fedjob_protocol._formula.tree import SITE
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import StudyResult, Survival, TableOne, site_level
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, fixed_variables, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
@@ -28,6 +25,9 @@ from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.passages import with_passages
 from fedjob_workloads._studies.paper.topic import Passage
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_result import StudyResult, Survival, TableOne, site_level
+from fedjob_workloads._tables.formula.tree import SITE
 
 
 class Analysis(NamedTuple):

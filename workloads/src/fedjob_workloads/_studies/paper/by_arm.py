@@ -23,13 +23,13 @@ from fedjob_operator._report.suppression import (
     telling_zeros,
     with_cover,
 )
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_result import Characteristic, Summary, TableOne
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.definitions import follows_groups, is_fixed
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_result import Characteristic, Summary, TableOne
+from fedjob_workloads._tables.formula.terms import label
 
 HIDDEN_CELL: Final = ArmCell()
 _ROLES: Final = ("Baseline", "Time", "Outcome")

@@ -9,15 +9,15 @@ A site is a *cover* if it is hidden only so that subtraction does not reveal ano
 
 from collections.abc import Collection, Iterator, Mapping
 
-from fedjob_operator._report.columns import is_categorical
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
 from fedjob_operator._report.suppression import is_small
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol._tables.columns import BySite, spread
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, count_cell, tells_small_count
 from fedjob_workloads._studies.paper.names import Names
+from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._tables.paper.columns import is_categorical
 
 
 def site_table(

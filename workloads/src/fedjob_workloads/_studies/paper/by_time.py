@@ -9,9 +9,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_operator._report.numerals import count_text, effect_text, p_clause, p_text
-from fedjob_protocol._schemas.study_result import TableOne
-from fedjob_protocol._schemas.study_survival import Cause, HazardEffect, ProbabilityAt
-from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.caveats import conditions
 from fedjob_workloads._studies.paper.curves import ALL
@@ -19,6 +16,9 @@ from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient
 from fedjob_workloads._studies.paper.exhibits import TextTable, table_row
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_result import TableOne
+from fedjob_workloads._studies.schemas.study_survival import Cause, HazardEffect, ProbabilityAt
+from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
 
 
 class Probability(Answer):

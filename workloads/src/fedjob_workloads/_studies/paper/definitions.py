@@ -7,8 +7,8 @@ group has all rows of ``stage == "IV"``. Where it is not that plain, the variabl
 from collections.abc import Iterable
 from typing import Final
 
-from fedjob_protocol._formula.functions import unwrapped
-from fedjob_protocol._formula.tree import SITE, Node
+from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.tree import SITE, Node
 
 _COMPARISONS: Final = ("==", "!=", "<", "<=", ">", ">=")
 

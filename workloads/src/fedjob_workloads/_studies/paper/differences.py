@@ -15,15 +15,15 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 
 from fedjob_operator._report.document import ArmRow, ArmTable, ArmVariable
 from fedjob_operator._report.suppression import is_small
-from fedjob_protocol._formula.functions import unwrapped
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import SITE, Node
-from fedjob_protocol._schemas.study_result import TableOne
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_hidden
 from fedjob_workloads._studies.paper.definitions import columns_of, conditions_of
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_result import TableOne
+from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import SITE, Node
 
 Counts: TypeAlias = Literal["rows", "events", "arms", "events by arm", "exclusions"]
 """A kind of count, which a model shows or hides as a whole."""

@@ -8,16 +8,16 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
 from fedjob_operator._report.suppression import is_revealing, is_small
-from fedjob_protocol._schemas.families import family_traits
-from fedjob_protocol._schemas.study_result import Coefficient as StoredCoefficient
-from fedjob_protocol._schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
 from fedjob_protocol.declaration import Link
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._studies.schemas.study_result import Coefficient as StoredCoefficient
+from fedjob_workloads._studies.schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
+from fedjob_workloads._tables.paper.coefficients import wald_figures
 
 _HIDDEN_EFFECT: Final = Effect(reason=HIDDEN)
 _BISECTIONS: Final = 60

@@ -11,11 +11,11 @@ from fedjob_operator._report.axes import Scale
 from fedjob_operator._report.document import Coefficient, CurvePoint, GroupSurvival, Report
 from fedjob_operator._report.drawing import Figure, forest_figures, forest_plot, macros
 from fedjob_operator._report.templating import templates
-from fedjob_protocol._formula.tree import SITE
 from fedjob_workloads._studies.paper.chapters import chapters
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.flowchart import flowchart
 from fedjob_workloads._studies.paper.plots import exhibit_figures
+from fedjob_workloads._tables.formula.tree import SITE
 
 _CURVE_WIDTH: Final = 500
 _CURVE_HEIGHT: Final = 260

@@ -13,12 +13,12 @@ from typing import Final
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.methods.phrases import counted
 from fedjob_operator._report.methods.protection import protection
-from fedjob_operator._report.project import project_methods
-from fedjob_protocol._formula.tree import SITE
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.recoding import recoding
 from fedjob_workloads._studies.paper.topic import Passage, Subject
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._tables.formula.tree import SITE
+from fedjob_workloads._tables.paper.project import project_methods
 
 _TEST_NAMES: Final = {"F": "F tests", "LikelihoodRatio": "likelihood-ratio tests"}
 

@@ -11,11 +11,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._core.state.clients import site_name
-from fedjob_operator._report.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_operator._report.job_results import JobResults
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import (
+from fedjob_protocol._tables.columns import by_column
+from fedjob_protocol._tables.keys import is_number, name_key, value_key
+from fedjob_protocol._tables.preparation import OTHER
+from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._studies.paper.definitions import is_fixed
+from fedjob_workloads._studies.paper.labels import labels_of
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_result import (
     HypothesisTest,
     Part,
     StudyResult,
@@ -23,12 +27,8 @@ from fedjob_protocol._schemas.study_result import (
     term_name,
     with_site_names,
 )
-from fedjob_protocol._tables.columns import by_column
-from fedjob_protocol._tables.keys import is_number, name_key, value_key
-from fedjob_protocol._tables.preparation import OTHER
-from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.paper.definitions import is_fixed
-from fedjob_workloads._studies.paper.labels import labels_of
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.paper.columns import has_levels, is_categorical, name_of, spelling
 
 _WORDS: Final = {NO: "no", YES: "yes"}
 

@@ -10,9 +10,6 @@ from typing import Any, Final
 
 from fedjob_operator._report.document import Coefficient
 from fedjob_operator._report.numerals import count_text, p_text
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_validation import EXTERNAL
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import (
@@ -29,6 +26,9 @@ from fedjob_workloads._studies.paper.overview_excerpts import excerpts
 from fedjob_workloads._studies.paper.passages import stored_records
 from fedjob_workloads._studies.paper.topics.overview import ModelEffect
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.study_validation import EXTERNAL
+from fedjob_workloads._tables.formula.terms import label
 
 _FAILED: Final = "not fitted"
 _MAIN_TITLE: Final = "Main model"

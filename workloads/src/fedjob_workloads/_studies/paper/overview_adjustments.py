@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import SITE, DerivedColumn, Node
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import SITE, DerivedColumn, Node
 
 
 def adjustment(words: Wording, exposure: str) -> str:

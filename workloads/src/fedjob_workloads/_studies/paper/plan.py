@@ -10,10 +10,6 @@ from pydantic_core import to_jsonable_python
 
 from fedjob_operator._report.document import FittedModel, Report
 from fedjob_operator._report.job_results import JobResults
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_workloads._studies.paper.assembly import Analysis, analysis, failure_warning, shared_content
 from fedjob_workloads._studies.paper.differences import ShownCounts
 from fedjob_workloads._studies.paper.document import Paper, Place, PlacedExhibit
@@ -24,6 +20,10 @@ from fedjob_workloads._studies.paper.plan_methods import further_methods
 from fedjob_workloads._studies.paper.topics.equation import with_spreads
 from fedjob_workloads._studies.paper.topics.overview import OVERVIEW
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._tables.formula.terms import label
 
 
 def with_result(report: Report, job_results: JobResults, settings: StudyParameters, result: StudyResult) -> Paper:

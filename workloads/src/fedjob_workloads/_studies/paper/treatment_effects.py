@@ -12,16 +12,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from fedjob_operator._report.coefficients import wald_figures
 from fedjob_operator._report.document import HIDDEN
 from fedjob_operator._report.suppression import is_revealing
-from fedjob_protocol._schemas.study_effects import Comparison, TreatmentEffects
-from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_arm import has_hidden
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import interval_text
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_effects import Comparison, TreatmentEffects
+from fedjob_workloads._studies.schemas.study_result import Effect
+from fedjob_workloads._tables.paper.coefficients import wald_figures
 
 DIFFERENCE: Final = "difference"
 RATIO: Final = "ratio"

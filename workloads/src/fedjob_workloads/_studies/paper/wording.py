@@ -13,18 +13,18 @@ from typing import Final
 
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.job_results import JobResults
-from fedjob_protocol._formula.functions import unwrapped
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.terms import Formula, label
-from fedjob_protocol._formula.tree import SITE, FormulaError, Node
-from fedjob_protocol._schemas.families import family_traits
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_result import StudyResult
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.paper.names import Names
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.terms import Formula, label
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 
 _DIVIDED_DAYS: Final = {r"365(\.2\d*)?": "years", r"30\.4\d*": "months"}
 """The unit of a time by its divisor, as in ``days / 365.25``."""

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_plan import MAIN
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.outcome import PlanOutcome, selects_by_outcome
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 def plan_outcomes(views: Mapping[str, View]) -> dict[str, PlanOutcome]:

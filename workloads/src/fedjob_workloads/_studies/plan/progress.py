@@ -19,11 +19,6 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import MAIN, in_model
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError, State, Totals
@@ -40,10 +35,15 @@ from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, O
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
 from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
 from fedjob_workloads._studies.rounds.view import CENSUS, View
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import MAIN, in_model
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.table_one import TableOneSection
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 DESCRIPTIVE: Final = (FlowSection, TableOneSection)
 """The sections that the main model keeps after a failure."""

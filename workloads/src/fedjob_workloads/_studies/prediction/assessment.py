@@ -18,7 +18,6 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, has_repeats
-from fedjob_protocol._schemas.study_validation import RiskGroup
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
@@ -30,6 +29,7 @@ from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_validation import RiskGroup
 
 TENTHS: Final = 10
 STEEP: Final = "steep"

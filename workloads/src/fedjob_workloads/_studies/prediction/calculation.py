@@ -10,17 +10,17 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import knots
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import SITE, Node, column
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.families import family_traits
-from fedjob_protocol._schemas.study_equation import Baseline, Equation, EquationVariable
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.regression.links import link_of, risk_by_time
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._studies.schemas.study_equation import Baseline, Equation, EquationVariable
+from fedjob_workloads._tables.formula.functions import knots
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.tree import SITE, Node, column
 
 _UNCENTRED: Final = (
     "linear_predictor is not centred: its reference has 0 in every term, so each factor is at its reference level; "

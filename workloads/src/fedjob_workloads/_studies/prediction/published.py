@@ -11,9 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.terms import Term, label
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_validation import EarlierModel
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol._tables.summary import NO, YES
@@ -21,6 +18,9 @@ from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.risk_model import RiskModel
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_validation import EarlierModel
+from fedjob_workloads._tables.formula.terms import Term, label
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 _Choice = tuple[str, ...]
 """For each variable of a term: the key of a level, the number of a spline's function, or nothing for a number."""

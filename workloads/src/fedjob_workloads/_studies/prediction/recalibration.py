@@ -12,7 +12,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import column
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
@@ -24,6 +23,7 @@ from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.regression.links import risk_by_time
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.survival.likelihood import WithinSites
+from fedjob_workloads._tables.formula.tree import column
 
 _PREDICTOR: Final = column(".linear predictor")
 _OUTCOME: Final = column(".observed outcome")

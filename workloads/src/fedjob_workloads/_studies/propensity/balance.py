@@ -15,15 +15,15 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import operands
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.study_propensity import CovariateBalance
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.schemas.study_propensity import CovariateBalance
+from fedjob_workloads._tables.formula.functions import operands
 
 BALANCE: Final = "balance"
 IMBALANCED: Final = 0.1

@@ -12,10 +12,6 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.terms import Formula, label
-from fedjob_protocol._formula.tree import SITE, FormulaError, Node
-from fedjob_protocol._schemas.study_effects import containing, follows_from
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.strategies._diagnostics import SEPARATED
@@ -29,6 +25,10 @@ from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_effects import containing, follows_from
+from fedjob_workloads._tables.formula.functions import Levels
+from fedjob_workloads._tables.formula.terms import Formula, label
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 
 TREATMENT_DESIGN: Final = "propensity-design"
 TREATMENT: Final = "propensity"

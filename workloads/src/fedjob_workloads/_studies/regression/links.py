@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._schemas.families import family_traits
 from fedjob_protocol.declaration import Link
+from fedjob_workloads._studies.schemas.families import family_traits
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 def logistic(predictors: Floats) -> Floats:

@@ -23,7 +23,6 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import Derivatives, basis_of
-from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -41,6 +40,7 @@ from fedjob_workloads._studies.regression.glm import START, PooledRate, site_int
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.schemas.study_result import Effect
 
 NO_OVERDISPERSION: Final = "the counts vary no more than a Poisson model assumes"
 _LARGEST_PREDICTOR: Final = 45.0

@@ -21,7 +21,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.declaration import Link, ModelTraits, built_in
@@ -34,6 +33,7 @@ from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likel
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 MAX_LEVELS: Final = 50
 _OFFSET: Final = "offset"

@@ -22,13 +22,7 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._federation.names import MAX_SITES
-from fedjob_protocol._formula import functions, sites
-from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.tree import SITE, FormulaError, Node
 from fedjob_protocol._numerics.patients import count_patients, has_repeats, patients_of
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_selection import Selection
-from fedjob_protocol._schemas.study_validation import LEAVE_SITE_OUT
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import is_number, key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
@@ -45,6 +39,12 @@ from fedjob_workloads._studies.design.outcome import (
     pooled_codes,
 )
 from fedjob_workloads._studies.rounds.task import Memory
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._tables.formula import functions, sites
+from fedjob_workloads._tables.formula.functions import Levels
+from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 
 _BLINDED: Final = -1
 _NOISE: Final = range(2**40, 2**52)

@@ -12,13 +12,13 @@ from typing import Final
 
 from fedjob_protocol._policy.output import Step
 from fedjob_protocol._policy.terms import Consents
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.consent.facts import StudyAtSite, facts_of_models
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS, NO_CONSENT
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, StudySum, SumKind
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 
 _DEFECT: Final = "so this site does not send it; report this defect of fedjob"
 

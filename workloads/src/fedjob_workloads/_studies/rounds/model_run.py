@@ -11,9 +11,6 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_protocol._codes.routes import __version__
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -22,6 +19,9 @@ from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 MODEL_ERRORS: Final = (AlgorithmError, FormulaError, np.linalg.LinAlgError)
 """The errors with which one model ends. A site's refusal is none of them."""

@@ -12,15 +12,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._schemas.study_survival import (
-    Cause,
-    CompetingRisks,
-    HazardEffect,
-    IncidenceCurve,
-    IncidencePoint,
-    ProbabilityAt,
-)
-from fedjob_protocol._schemas.study_terms import Effect
 from fedjob_workloads._studies.competing.aalen_johansen import cumulative_incidence
 from fedjob_workloads._studies.competing.cause_table import CAUSE_TABLE, CauseTable
 from fedjob_workloads._studies.competing.gray import gray_test
@@ -30,6 +21,15 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
+from fedjob_workloads._studies.schemas.study_survival import (
+    Cause,
+    CompetingRisks,
+    HazardEffect,
+    IncidenceCurve,
+    IncidencePoint,
+    ProbabilityAt,
+)
+from fedjob_workloads._studies.schemas.study_terms import Effect
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.sections.survival import SurvivalSection
 from fedjob_workloads._studies.survival.causes import COMPETING, EVENT, competing_outcome

@@ -13,11 +13,6 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import Node
-from fedjob_protocol._schemas.study_effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
-from fedjob_protocol._schemas.study_result import Effect, Part
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_compared
 from fedjob_workloads._studies.effects.covariance import stored_covariance
@@ -29,11 +24,16 @@ from fedjob_workloads._studies.effects.treatment import TREATMENT, Treatment
 from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.schemas.study_effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
+from fedjob_workloads._studies.schemas.study_result import Effect, Part
 from fedjob_workloads._studies.sections.regression import MAIN, RegressionSection
 from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._studies.survival.cox import CoxModel
 from fedjob_workloads._studies.survival.likelihood import AcrossSites
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import Node
 
 
 class EffectsSection(Section):

@@ -10,20 +10,20 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.sites import names_sites
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_outcomes import MANY_GAPS
-from fedjob_protocol._schemas.study_result import Flow, site_level
-from fedjob_protocol._survey.warnings import SOME_SITE
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_outcomes import MANY_GAPS
+from fedjob_workloads._studies.schemas.study_result import Flow, site_level
 from fedjob_workloads._studies.sections.refusals import check_settled, unknown_words
 from fedjob_workloads._studies.survival.warnings import survival_warnings
+from fedjob_workloads._tables.formula.sites import names_sites
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
 MIN_COMPLETE_SHARE: Final = 0.5
 """The share of the eligible rows that must be complete, or there is a warning."""

@@ -12,9 +12,6 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._schemas.study_result import site_level
-from fedjob_protocol._schemas.study_validation import APPARENT, EXTERNAL, LEAVE_SITE_OUT, MIN_MASKED_SITES, Performance
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
@@ -26,8 +23,17 @@ from fedjob_workloads._studies.prediction.risk_model import RiskModel, fitted_mo
 from fedjob_workloads._studies.prediction.without_site import AtSomeSites, ViewWithout
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section, View
+from fedjob_workloads._studies.schemas.study_result import site_level
+from fedjob_workloads._studies.schemas.study_validation import (
+    APPARENT,
+    EXTERNAL,
+    LEAVE_SITE_OUT,
+    MIN_MASKED_SITES,
+    Performance,
+)
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._studies.sections.regression import MAIN, RegressionSection
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 _MASKS: Final = "validation-masks"
 MAX_SITE_ASSESSMENTS: Final = 60

@@ -12,14 +12,6 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._schemas.study_propensity import (
-    CovariateBalance,
-    LogOdds,
-    Propensity,
-    TreatmentCoefficient,
-    WeightedArm,
-)
-from fedjob_protocol._schemas.study_result import term_name
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.propensity.balance import BALANCE, IMBALANCED, Balance
@@ -29,6 +21,14 @@ from fedjob_workloads._studies.propensity.treatment import TREATMENT
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
+from fedjob_workloads._studies.schemas.study_propensity import (
+    CovariateBalance,
+    LogOdds,
+    Propensity,
+    TreatmentCoefficient,
+    WeightedArm,
+)
+from fedjob_workloads._studies.schemas.study_result import term_name
 
 SMALL_SIZE: Final = 30
 """The effective size below which a sandwich is too small, as it is with so few clusters."""

@@ -7,17 +7,17 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._formula.tree import FormulaError
-from fedjob_protocol._survey.events import event_problems
-from fedjob_protocol._survey.rules import has_many_gaps
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.design.formula_problems import formula_problems
 from fedjob_workloads._studies.design.guesses import guess_problems
 from fedjob_workloads._studies.design.outcome import has_no_stated_order
 from fedjob_workloads._studies.rounds.census import withheld_gaps
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.survey.events import event_problems
+from fedjob_workloads._tables.survey.rules import has_many_gaps
 
 _CONTROL: Final = re.compile(r"(placebo|control|untreated|unexposed|usual|standard|sham|never|none|no|not|non)\b.*")
 

@@ -22,8 +22,6 @@ from typing import Any, Final, Literal, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.terms import Term, label
-from fedjob_protocol._schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
@@ -32,7 +30,9 @@ from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import regression_warnings
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section
+from fedjob_workloads._studies.schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
 from fedjob_workloads._studies.sections.models import model_of
+from fedjob_workloads._tables.formula.terms import Term, label
 
 MAIN: Final = "model"
 NULL: Final = "null"

@@ -21,7 +21,6 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_of
-from fedjob_protocol._schemas.study_result import Effect, SiteEffect
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.consent import sent
@@ -30,6 +29,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas.study_result import Effect, SiteEffect
 from fedjob_workloads._studies.sections.site_fit import fit_alone
 
 

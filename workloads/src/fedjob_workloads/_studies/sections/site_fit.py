@@ -4,7 +4,6 @@ The same tasks that fit the pooled model over many rounds run here in a local lo
 totals. Nothing is sent.
 """
 
-from fedjob_protocol._formula.tree import SITE
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.regression.fit import Estimates
@@ -12,6 +11,7 @@ from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, as_arrays
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.sections.models import model_of
+from fedjob_workloads._tables.formula.tree import SITE
 
 
 def site_design(view: View) -> Design:

@@ -16,10 +16,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_result import HypothesisTest, Survival, SurvivalCurve
-from fedjob_protocol._schemas.study_survival_rules import varying_term
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, STRATIFY, USE_GRID
 from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
@@ -27,6 +23,8 @@ from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
+from fedjob_workloads._studies.schemas.study_result import HypothesisTest, Survival, SurvivalCurve
+from fedjob_workloads._studies.schemas.study_survival_rules import varying_term
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS
@@ -39,6 +37,8 @@ from fedjob_workloads._studies.survival.proportionality import Proportionality
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._tables.formula.functions import Levels
+from fedjob_workloads._tables.formula.terms import label
 
 LIFE_TABLE: Final = "life-table"
 PROPORTIONALITY: Final = "proportionality"

@@ -12,10 +12,10 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._schemas.study_survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
-from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
+from fedjob_workloads._studies.schemas.study_survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
+from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
 from fedjob_workloads._studies.sections.survival import LIFE_TABLE, SurvivalSection
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.exits import EXITS, ExitTimes

@@ -11,12 +11,12 @@ from itertools import combinations, permutations
 from typing import Final, NamedTuple
 
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.functions import CONDITIONS, operands, unwrapped
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import Node
 from fedjob_workloads._studies.site.project.parts import hidden_conditions, inner_breaks, parsed
 from fedjob_workloads._studies.site.sample import Sample, expressions
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.functions import CONDITIONS, operands, unwrapped
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import Node
 
 _THRESHOLDS: Final = ("<", "<=", ">", ">=")
 

@@ -10,16 +10,16 @@ from dataclasses import replace
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._datasets.reading.table import Column
-from fedjob_client._tables.cells import cells_of
-from fedjob_client._tables.data_use import DataUse, Grouping, Variable
-from fedjob_client._tables.reading.selected_rows import Rows
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._schemas.study_selection import select
 from fedjob_protocol._tables.summary import Design
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.schemas.study_selection import select
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.reading.table import Column
+from fedjob_workloads._tables.site.cells import cells_of
+from fedjob_workloads._tables.site.data_use import DataUse, Grouping, Variable
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
 
 class StudyDataUse(DataUse):

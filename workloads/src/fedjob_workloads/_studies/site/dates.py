@@ -8,11 +8,11 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.functions import branches, operands, unwrapped
-from fedjob_protocol._formula.terms import Formula, distinct
-from fedjob_protocol._formula.tree import Node
 from fedjob_workloads._studies.consent.rules import short_names
 from fedjob_workloads._studies.site.sample import Sample, expressions
+from fedjob_workloads._tables.formula.functions import branches, operands, unwrapped
+from fedjob_workloads._tables.formula.terms import Formula, distinct
+from fedjob_workloads._tables.formula.tree import Node
 
 _CHOICES: Final = frozenset({"ifelse", "pmin", "pmax"})
 _LIMITS_OF_END: Final = frozenset({"ifelse", "pmin"})

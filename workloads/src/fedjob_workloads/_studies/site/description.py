@@ -6,20 +6,20 @@ columns that a ``.`` in the formula stands for, and the frame.
 
 from collections.abc import Iterator
 
-from fedjob_client._checks.survey_lines import column_lines
-from fedjob_client._tables.trainer import TableTrainer
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_plan import in_model
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.wording import in_words
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_plan import in_model
 from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._studies.table_one.samples import Samples
+from fedjob_workloads._tables.checks.survey_lines import column_lines
+from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.site.trainer import TableTrainer
 
 
 def check_lines(config: ClientConfig, trainer: Trainer) -> list[str] | None:

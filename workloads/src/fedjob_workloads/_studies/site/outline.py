@@ -18,23 +18,23 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.options import FileFormat
-from fedjob_client._tables.missing_codes import missing_codes
 from fedjob_client.data.dataset import Array, random_generator
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._schemas.study_inputs import InputKind, StudyInput, plan_inputs
-from fedjob_protocol._schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._survey.rules import CODINGS, ENOUGH_ROWS
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import mean_quartiles
+from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput, plan_inputs
+from fedjob_workloads._studies.schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_workloads._studies.schemas.study_plan import MAIN
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 from fedjob_workloads._studies.site.surveyed_rows import in_any, lacks_sample, may_blind
+from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.site.missing_codes import missing_codes
+from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS
 
 MOST_VALUES: Final = 30
 """The limit on common values to compare. With more, some differ between sites by chance, and hashes coincide."""

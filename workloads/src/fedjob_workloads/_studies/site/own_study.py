@@ -13,37 +13,37 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedjob_client._datasets.offer import Offer
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._tables.pooled import refusals
-from fedjob_client._tables.pooled.judge import MAX_COLUMNS
-from fedjob_client._tables.pooled.ledger import Column, Ledger, Part, product, unique
-from fedjob_client._tables.pooled.submission import ColumnSource, Figure, Submission
-from fedjob_client._tables.reading.settings import column_keys
-from fedjob_client._tables.strict.one_site import OwnFit
-from fedjob_client._tables.strict.studies import StudyRecord
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import FormulaError, column
 from fedjob_protocol._numerics.patients import patients_of
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.outline import MOST_CODES
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
 from fedjob_workloads._studies.site.project.rows import FormulaRows
 from fedjob_workloads._studies.site.project.variables import own_variables
 from fedjob_workloads._studies.site.table import StudyTable, column_values, group_codes
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import FormulaError, column
+from fedjob_workloads._tables.pooled import refusals
+from fedjob_workloads._tables.pooled.judge import MAX_COLUMNS
+from fedjob_workloads._tables.pooled.ledger import Column, Ledger, Part, product, unique
+from fedjob_workloads._tables.pooled.submission import ColumnSource, Figure, Submission
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.opening.settings import column_keys
+from fedjob_workloads._tables.strict.one_site import OwnFit
+from fedjob_workloads._tables.strict.studies import StudyRecord
 
 
 class SiteStudy:
-    """Implements `fedjob_client._tables.strict.one_site.OwnStudy`."""
+    """Implements `fedjob_workloads._tables.strict.one_site.OwnStudy`."""
 
     def __init__(self, site: StudyTable, config: ClientConfig, offer: Offer) -> None:
         self._site = site

@@ -15,12 +15,6 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.table import Column
-from fedjob_client._tables.pooled.isolation import IsolationSearch
-from fedjob_client._tables.reading.selected_rows import Rows
-from fedjob_client._tables.statistics import usable
-from fedjob_client._tables.strict.row_sets import ANALYSED, RowSet, Usage, are_similar, usage_of
-from fedjob_client._tables.strict.used_rows import parts_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit
@@ -28,6 +22,12 @@ from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_workloads._tables.pooled.isolation import IsolationSearch
+from fedjob_workloads._tables.reading.table import Column
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.statistics import usable
+from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet, Usage, are_similar, usage_of
+from fedjob_workloads._tables.strict.used_rows import parts_of
 
 _WAYS_ON: Final = (
     "use the same thresholds or distant ones, give all models the same complete rows with !is.na(column) in the main "

@@ -10,8 +10,6 @@ from typing import Any
 import numpy as np
 
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.functions import operands
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import (
     count_patients,
     counted_unit,
@@ -20,6 +18,8 @@ from fedjob_protocol._numerics.patients import (
 )
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._tables.formula.functions import operands
+from fedjob_workloads._tables.formula.tree import Node
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,18 +11,18 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._tables.workload import NamedAnalysis
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import COMPARISONS, unwrapped
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.patients import count_patients
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_workloads._studies.design.evaluation import evaluate
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project.parts import hidden_conditions, parsed
 from fedjob_workloads._studies.site.table import column_values
+from fedjob_workloads._tables.formula.functions import COMPARISONS, unwrapped
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.workload import NamedAnalysis
 
 _TESTS: Final = (*COMPARISONS, "%in%", "is.na")
 _NAMED_USES: Final = 4

@@ -13,22 +13,22 @@ from pydantic import ValidationError
 from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
-from fedjob_client._datasets.reading.keys import name_key
-from fedjob_client._tables.reading.selected_rows import Rows
-from fedjob_client._tables.reading.settings import table_settings
-from fedjob_client._tables.rows import PreparedRows, smallest_group
-from fedjob_client._tables.source import TableJob, TableSource
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy.settings import DeclaredColumn, secure_aggregation
-from fedjob_protocol._schemas.study_parameters import StudyParameters
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
 from fedjob_workloads._studies.rounds.gate import Gate
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 from fedjob_workloads._studies.site.project.judged import judged
 from fedjob_workloads._studies.site.strict_rules import ClearedRules, StrictRules
 from fedjob_workloads._studies.site.table import StudyTable
+from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.opening.settings import table_settings
+from fedjob_workloads._tables.site.rows import PreparedRows, smallest_group
+from fedjob_workloads._tables.site.source import TableJob, TableSource
 
 
 class StudyRows(PreparedRows):

@@ -19,20 +19,10 @@ from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer
-from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._datasets.reading.options import Cell
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._datasets.table import TableParameters
 from fedjob_client._policy.refusal import refuse
-from fedjob_client._tables.cells import is_binary
-from fedjob_client._tables.pooled.refusals import dominated
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula.sites import leaves_out
-from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_protocol._numerics.patients import patient_total
-from fedjob_protocol._schemas.study_effects import joint_variables
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.consent.fits import fits_of
@@ -45,12 +35,22 @@ from fedjob_workloads._studies.consent.rules import (
 )
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
+from fedjob_workloads._studies.schemas.study_effects import joint_variables
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.dates import check_dates
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.project.spreads import dominated_term
 from fedjob_workloads._studies.site.sample import Sample
 from fedjob_workloads._studies.survival.disclosure import objections
+from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.formula.sites import leaves_out
+from fedjob_workloads._tables.formula.tree import SITE, Node
+from fedjob_workloads._tables.pooled.refusals import dominated
+from fedjob_workloads._tables.reading.keys import name_key, value_key
+from fedjob_workloads._tables.reading.options import Cell
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.cells import is_binary
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 

@@ -23,34 +23,12 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.reading.keys import name_key, value_key
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.reader import read_table
-from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._datasets.table import TableParameters
 from fedjob_client._models.family import family_of
-from fedjob_client._tables.cells import as_category, column_of
-from fedjob_client._tables.declared import declared_kinds
-from fedjob_client._tables.reading.selected_rows import Rows
-from fedjob_client._tables.reading.settings import column_keys, level_orders, reference_levels
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.small_groups import withheld_columns
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
-from fedjob_protocol._formula import sites
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import FormulaError, Node
-from fedjob_protocol._formula.tree import column as column_node
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._privacy.settings import DeclaredColumn
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_inputs import StudyInput
-from fedjob_protocol._schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_protocol._schemas.study_outline import SiteOutline
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import MAIN, in_model
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
@@ -63,6 +41,13 @@ from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.declaration import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_inputs import StudyInput
+from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import MAIN, in_model
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outcome_counts import outcome_counts
 from fedjob_workloads._studies.site.outline import site_outline
@@ -74,6 +59,21 @@ from fedjob_workloads._studies.site.surveyed_rows import (
     surveyed_rows,
 )
 from fedjob_workloads._studies.site.withholding import only_described, with_withheld
+from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.formula import sites
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.formula.tree import column as column_node
+from fedjob_workloads._tables.reading.keys import name_key, value_key
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.reading.table import Column, Table
+from fedjob_workloads._tables.site.cells import as_category, column_of
+from fedjob_workloads._tables.site.declared import declared_kinds
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.opening.settings import column_keys, level_orders, reference_levels
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.small_groups import withheld_columns
 
 Screen: TypeAlias = Callable[[Table, Selection, Mapping[str, Values], Array | None], None]
 """A site's check of a study, given the columns that it reads and the patient of each row."""

@@ -13,22 +13,22 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.cells import cells_of
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.functions import COMPARISONS, source_column, unwrapped
-from fedjob_protocol._formula.terms import Term, distinct
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.patients import patients_by_code, patients_of
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.outline import MOST_CODES
 from fedjob_workloads._studies.site.surveyed_rows import in_any
 from fedjob_workloads._studies.survival.disclosure import objections_to_times
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._tables.formula.functions import COMPARISONS, source_column, unwrapped
+from fedjob_workloads._tables.formula.terms import Term, distinct
+from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.site.cells import cells_of
 
 _ROUNDING: Final = 1e-9
 """The share of a flag's squares that a combination of other columns may miss, and still be that flag."""

@@ -10,11 +10,11 @@ from typing import Any, Final
 
 import numpy as np
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome, listed_keys
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 CENSORED: Final = 0
 EVENT: Final = 1

@@ -13,19 +13,18 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_protocol._formula.terms import distinct
 from fedjob_protocol._numerics.patients import (
     count_patients,
     patient_total,
     patients_by_code,
     patients_of,
 )
-from fedjob_protocol._schemas import withheld
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.survival.times import (
     Times,
     combinations,
@@ -34,6 +33,7 @@ from fedjob_workloads._studies.survival.times import (
     local_strata,
     period_of,
 )
+from fedjob_workloads._tables.formula.terms import distinct
 
 
 def objections(frame: Frame) -> list[str]:

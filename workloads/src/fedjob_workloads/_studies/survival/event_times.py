@@ -15,8 +15,6 @@ from typing import Any, ClassVar, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum, SumKind
@@ -27,6 +25,8 @@ from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.sketch import LIMB_BITS, listed, sketch, sketch_shape
 from fedjob_workloads._studies.survival.times import Times, is_stratified_by_site, tolerance_at
+from fedjob_workloads._tables.formula.functions import Levels
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 EVENT_TIMES: Final = "event-times"
 CAPACITIES: Final = (1_000, 20_000, 100_000, 100_000)

@@ -18,12 +18,12 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._schemas import withheld
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.survival.disclosure import keeps_curves_whole
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
 

@@ -17,7 +17,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -27,6 +26,7 @@ from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import curve_groups, shared_times
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import Times, exact_times
+from fedjob_workloads._tables.formula.functions import Levels
 
 MAX_TICKS: Final = 9
 _AXES: Final = 5

@@ -14,7 +14,6 @@ from typing import Any, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.terms import Term
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.algorithms import DisclosureError
@@ -32,6 +31,7 @@ from fedjob_workloads._studies.survival.likelihood import AcrossSites, CoxLikeli
 from fedjob_workloads._studies.survival.other_events import with_other_events
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import exact_times, period_of
+from fedjob_workloads._tables.formula.terms import Term
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

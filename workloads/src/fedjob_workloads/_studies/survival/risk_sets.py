@@ -14,9 +14,9 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.survival.times import Times
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 _FORWARD: Final = 1
 _BACKWARD: Final = -1

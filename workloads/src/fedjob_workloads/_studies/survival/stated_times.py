@@ -13,11 +13,11 @@ from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
-from fedjob_protocol._schemas.study_survival import ProbabilityAt
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.schemas.study_survival import ProbabilityAt
 from fedjob_workloads._studies.survival.disclosure import group_flags, shared_times
 from fedjob_workloads._studies.survival.kaplan_meier import rounded
 from fedjob_workloads._studies.survival.life_table import LifeTable

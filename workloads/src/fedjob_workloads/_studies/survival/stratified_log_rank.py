@@ -12,7 +12,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._formula.functions import Levels
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -27,6 +26,7 @@ from fedjob_workloads._studies.survival.kaplan_meier import log_rank_sums
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline
 from fedjob_workloads._studies.survival.spans import untied
 from fedjob_workloads._studies.survival.times import Times, exact_times, local_strata
+from fedjob_workloads._tables.formula.functions import Levels
 
 STRATIFIED_LOG_RANK: Final = "stratified-log-rank"
 

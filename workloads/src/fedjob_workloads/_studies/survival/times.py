@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from fedjob_protocol._formula.terms import Formula
-from fedjob_protocol._formula.tree import SITE
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_frame import Frame
+from fedjob_workloads._tables.formula.terms import Formula
+from fedjob_workloads._tables.formula.tree import SITE
 
 NEARLY_TIED: Final = 2.0**-26
 """The relative distance up to which two times are tied, as in R's ``aeqSurv``."""

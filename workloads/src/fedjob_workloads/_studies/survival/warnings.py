@@ -10,14 +10,14 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._formula.functions import source_column, unwrapped
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.advice import competing_events
 from fedjob_workloads._studies.survival.causes import competing_outcome
+from fedjob_workloads._tables.formula.functions import source_column, unwrapped
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 _CENSORING: Final = re.compile(
     r"0|no|none|ltfu|unknown|no[\W_]event|event[\W_]free"

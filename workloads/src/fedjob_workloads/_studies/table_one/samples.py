@@ -12,8 +12,6 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from fedjob_protocol._formula.functions import Levels
-from fedjob_protocol._formula.tree import Node
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import (
     Array,
@@ -22,10 +20,12 @@ from fedjob_protocol._numerics.patients import (
     patients_by_value,
     patients_of,
 )
-from fedjob_protocol._schemas import withheld
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._tables.formula.functions import Levels
+from fedjob_workloads._tables.formula.tree import Node
 
 
 @dataclass(frozen=True)

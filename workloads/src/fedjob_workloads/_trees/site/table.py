@@ -15,21 +15,21 @@ from pathlib import Path
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._datasets.reading.options import Wanted
-from fedjob_client._datasets.reading.table import Column, Table
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._datasets.table import TableParameters
-from fedjob_client._tables.cells import gaps
-from fedjob_client._tables.reading.settings import column_keys
-from fedjob_client._tables.reading.table_reader import TableReader
-from fedjob_client._tables.site_table import SiteTable
-from fedjob_client._tables.source import TableSource
-from fedjob_client._tables.statistics import summarise
 from fedjob_client.errors import ColumnError, SettingsError
-from fedjob_protocol._survey.open_label import AS_CLASSES, AS_VALUES, MAX_CODES, are_classes
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import UNUSABLE, Design, Kind, Outcome, Question, SiteSummary
 from fedjob_protocol.config import DataConfig
+from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.reading.options import Wanted
+from fedjob_workloads._tables.reading.table import Column, Table
+from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.site.opening.settings import column_keys
+from fedjob_workloads._tables.site.opening.table_reader import TableReader
+from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.source import TableSource
+from fedjob_workloads._tables.site.statistics import summarise
+from fedjob_workloads._tables.survey.open_label import AS_CLASSES, AS_VALUES, MAX_CODES, are_classes
 
 
 class TreeTable(SiteTable):

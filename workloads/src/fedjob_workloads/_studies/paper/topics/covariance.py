@@ -8,12 +8,12 @@ anyway, so its owner still gets the matrix in Python. A project's researcher has
 from typing import Any, Final
 
 from fedjob_operator._report.document import HIDDEN, Report
-from fedjob_protocol._formula.functions import has_levels, source_column
-from fedjob_protocol._formula.terms import label
 from fedjob_workloads._studies.paper.by_arm import has_hidden
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._tables.formula.functions import has_levels, source_column
+from fedjob_workloads._tables.formula.terms import label
 
 _TERM: Final = "term"
 COVARIANCE: Final = RecordList(

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._report.numerals import p_text
-from fedjob_protocol._schemas.study_result import Effect
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series, TextTable, table_row
@@ -21,6 +20,7 @@ from fedjob_workloads._studies.paper.treatment_effects import (
 )
 from fedjob_workloads._studies.paper.weighted_arms import arm_titles
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_result import Effect
 
 
 class AdjustedPoint(Answer):

@@ -8,7 +8,6 @@ from typing import Final
 
 from fedjob_operator._report.document import Coefficient
 from fedjob_operator._report.numerals import count_text, effect_text, p_text
-from fedjob_protocol._schemas.study_propensity import Propensity
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.estimates import coefficient
@@ -16,6 +15,7 @@ from fedjob_workloads._studies.paper.exhibits import TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Subject, Topic
 from fedjob_workloads._studies.paper.weighted_arms import arm_levels, arm_titles, column_title, hides_sizes
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_propensity import Propensity
 
 _ESTIMANDS: Final = {
     "ATE": ("all patients", "1/e", "1/(1 \N{MINUS SIGN} e)"),

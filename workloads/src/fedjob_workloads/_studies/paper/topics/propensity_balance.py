@@ -11,8 +11,6 @@ from typing import Final
 
 from fedjob_operator._report.numerals import count_text, decimals_for_spread, number_text
 from fedjob_operator._report.suppression import is_constant, is_revealing
-from fedjob_protocol._schemas.study_propensity import CovariateBalance, Propensity
-from fedjob_protocol._schemas.study_result import StudyResult
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_arm import tells_small_count
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -21,6 +19,8 @@ from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.weighted_arms import arm_titles, column_title, hides_sizes
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.propensity.balance import IMBALANCED
+from fedjob_workloads._studies.schemas.study_propensity import CovariateBalance, Propensity
+from fedjob_workloads._studies.schemas.study_result import StudyResult
 
 
 class BalanceRecord(Answer):

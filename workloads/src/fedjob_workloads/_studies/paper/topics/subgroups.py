@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._report.numerals import p_clause, p_text
-from fedjob_protocol._schemas.study_effects import Comparison, Modifier
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Forest, ForestLine, Remark, TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.treatment_effects import DIFFERENCE, ArmFigure, ShownEffects, missing_legend
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_effects import Comparison, Modifier
 
 
 class SubgroupFigure(ArmFigure):

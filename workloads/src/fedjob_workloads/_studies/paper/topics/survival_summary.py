@@ -4,15 +4,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._report.numerals import short_text
-from fedjob_protocol._formula.terms import label
-from fedjob_protocol._schemas.study_survival import MedianFollowUp
-from fedjob_protocol._schemas.study_terms import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Remark
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_survival import MedianFollowUp
+from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._tables.formula.terms import label
 
 
 class FollowUpTime(Answer):

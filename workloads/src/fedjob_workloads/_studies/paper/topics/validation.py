@@ -11,14 +11,6 @@ from typing import Final
 from fedjob_operator._report.numerals import number_text, short_text
 from fedjob_operator._report.suppression import is_revealing
 from fedjob_protocol._numerics.distributions import critical_value
-from fedjob_protocol._schemas.study_validation import (
-    APPARENT,
-    EXTERNAL,
-    LEAVE_SITE_OUT,
-    Measure,
-    Performance,
-    RecalibratedRisk,
-)
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.calibration import CalibrationPoint, calibration_points
@@ -26,6 +18,14 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series, TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._studies.schemas.study_validation import (
+    APPARENT,
+    EXTERNAL,
+    LEAVE_SITE_OUT,
+    Measure,
+    Performance,
+    RecalibratedRisk,
+)
 
 
 class ValidationMeasure(Answer):

@@ -1,4 +1,4 @@
-"""A study in a project: the columns over which it sums, for the rules in `fedjob_client._tables.pooled`.
+"""A study in a project: the columns over which it sums, for the rules in `fedjob_workloads._tables.pooled`.
 
 Start with `analysis`, which joins all for the client, for each model of a plan. `columns` lists the columns;
 `treatment_columns` adds those of effects and weights, `counted_pairs` the groups that a fit counts, and `spreads` the

@@ -6,15 +6,15 @@ It follows from the formula and the earlier analyses, and so tells nothing new a
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from fedjob_client._tables.pooled.refusals import MAX_ADVICE
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.tree import Node, column
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import is_number
 from fedjob_workloads._studies.consent.rules import short_names
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project.gaps import Gaps, only_drops_gaps
 from fedjob_workloads._studies.site.project.variables import Variables
 from fedjob_workloads._studies.site.sample import expressions
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.refusals import MAX_ADVICE
 
 _MAX_EXAMPLE: Final = 200
 _WITH_THRESHOLDS: Final = ("<", "<=", ">", ">=", "cut", "ns", "pmin", "pmax")

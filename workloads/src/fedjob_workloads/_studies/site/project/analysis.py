@@ -7,27 +7,18 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_client._datasets.offer import offer_of
-from fedjob_client._tables.pooled.judge import MAX_COLUMNS
-from fedjob_client._tables.pooled.ledger import Column, Ledger
-from fedjob_client._tables.pooled.refusals import in_model, too_many_columns
-from fedjob_client._tables.pooled.submission import Analysis, CohortRows, ColumnSource, Figure, Submission, columns_of
-from fedjob_client._tables.reading.settings import column_keys, table_settings
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.sites import names_sites
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import FormulaError, column
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_parameters import StudyParameters
-from fedjob_protocol._schemas.study_plan import MAIN
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_protocol._tables.keys import key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project import columns, counted_pairs, lists, parts, route
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
@@ -35,6 +26,22 @@ from fedjob_workloads._studies.site.project.gaps import Gaps, gaps_of
 from fedjob_workloads._studies.site.project.lists import Listing
 from fedjob_workloads._studies.site.project.spreads import spreads
 from fedjob_workloads._studies.site.project.variables import Variables
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.sites import names_sites
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import FormulaError, column
+from fedjob_workloads._tables.pooled.judge import MAX_COLUMNS
+from fedjob_workloads._tables.pooled.ledger import Column, Ledger
+from fedjob_workloads._tables.pooled.refusals import in_model, too_many_columns
+from fedjob_workloads._tables.pooled.submission import (
+    Analysis,
+    CohortRows,
+    ColumnSource,
+    Figure,
+    Submission,
+    columns_of,
+)
+from fedjob_workloads._tables.site.opening.settings import column_keys, table_settings
 
 
 def in_project(config: ClientConfig, project: Project, rows: CohortRows) -> "StudyAnalysis":

@@ -5,15 +5,9 @@ from collections.abc import Iterable, Sequence
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._datasets.reading.table import Table
-from fedjob_client._tables.cells import is_binary
-from fedjob_client._tables.pooled.ledger import Column, Ledger
-from fedjob_client._tables.pooled.submission import CohortRows
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula import functions, tree
-from fedjob_protocol._formula.tree import FormulaError
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.made_up import made_up_rows
@@ -21,6 +15,12 @@ from fedjob_workloads._studies.site.project.parts import level_flags, missing, p
 from fedjob_workloads._studies.site.project.plain_cells import plain_cells
 from fedjob_workloads._studies.site.project.rows import FormulaRows
 from fedjob_workloads._studies.site.table import column_values, group_codes
+from fedjob_workloads._tables.formula import functions, tree
+from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.pooled.ledger import Column, Ledger
+from fedjob_workloads._tables.pooled.submission import CohortRows
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.cells import is_binary
 
 
 class FormulaCohort(FormulaRows, CohortRows):

@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations
 
-from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
-from fedjob_client._tables.pooled.submission import Figure, columns_of
-from fedjob_protocol._formula.functions import operands, source_column
-from fedjob_protocol._formula.terms import Formula, Term, distinct, label
-from fedjob_protocol._formula.tree import Node, column
-from fedjob_protocol._schemas import withheld
-from fedjob_protocol._schemas.study_selection import Selection
 from fedjob_workloads._studies.consent.rules import short_names
+from fedjob_workloads._studies.schemas import withheld
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project import advice, parts
 from fedjob_workloads._studies.site.project.gaps import Gaps
 from fedjob_workloads._studies.site.project.parts import Grouping
 from fedjob_workloads._studies.site.project.variables import Variables, crossed
+from fedjob_workloads._tables.formula.functions import operands, source_column
+from fedjob_workloads._tables.formula.terms import Formula, Term, distinct, label
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
+from fedjob_workloads._tables.pooled.submission import Figure, columns_of
 
 
 @dataclass(frozen=True)

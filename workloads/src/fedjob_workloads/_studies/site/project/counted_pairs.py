@@ -15,17 +15,17 @@ A *chosen* group is one like a threshold, which a researcher can move until one 
 from collections.abc import Iterable, Iterator
 from itertools import combinations
 
-from fedjob_client._tables.pooled.ledger import Column, Part, product, unique
-from fedjob_client._tables.pooled.submission import Figure
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.functions import operands, source_column, unwrapped
-from fedjob_protocol._formula.terms import Term, distinct
-from fedjob_protocol._formula.tree import Node, column
 from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.parts import Grouping
 from fedjob_workloads._studies.site.project.variables import crossed
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.functions import operands, source_column, unwrapped
+from fedjob_workloads._tables.formula.terms import Term, distinct
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.ledger import Column, Part, product, unique
+from fedjob_workloads._tables.pooled.submission import Figure
 
 
 def chosen_margins(study: CodedStudy) -> Iterator[Figure]:

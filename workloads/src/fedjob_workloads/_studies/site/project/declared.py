@@ -8,11 +8,11 @@ from typing import Self
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._formula.functions import Levels, source_column
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_protocol._tables.keys import is_number, key_among, name_key, short_answers, value_key
 from fedjob_protocol._tables.summary import Kind
+from fedjob_workloads._tables.formula.functions import Levels, source_column
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 
 class Declared:

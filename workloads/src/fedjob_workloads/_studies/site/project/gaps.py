@@ -5,13 +5,13 @@ This reads only the formula and the ledger, which has what accepted analyses hav
 
 from typing import NamedTuple
 
-from fedjob_client._tables.pooled.ledger import Ledger
-from fedjob_protocol._formula.functions import unwrapped
-from fedjob_protocol._formula.tree import Node, column
-from fedjob_protocol._schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.study_selection import Selection
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.sample import expressions
+from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.ledger import Ledger
 
 
 class Gaps(NamedTuple):

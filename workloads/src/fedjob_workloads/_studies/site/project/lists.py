@@ -6,8 +6,8 @@ To cover a new kind of sum, write a function that yields its figures, and add it
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from fedjob_client._tables.pooled.submission import Figure
 from fedjob_workloads._studies.site.project import columns, counted_pairs, treatment_columns
+from fedjob_workloads._tables.pooled.submission import Figure
 
 Listing: TypeAlias = Callable[[columns.CodedStudy], Iterable[Figure]]
 

@@ -14,13 +14,13 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._tables.pooled.ledger import Column, Ledger, Part, product
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.tree import Node
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.parts import parsed
 from fedjob_workloads._studies.site.project.rows import FormulaRows
+from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.pooled.ledger import Column, Ledger, Part, product
 
 _MIN_ROWS: Final = 3000
 _ROWS_FOR_A_COLUMN: Final = 10

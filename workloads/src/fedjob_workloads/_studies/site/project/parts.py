@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from fedjob_client._tables.pooled.ledger import Column, Part
-from fedjob_protocol._formula import functions, sites
-from fedjob_protocol._formula.functions import operands, source_column, unwrapped
-from fedjob_protocol._formula.parser import parse
-from fedjob_protocol._formula.tree import Node, column
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
+from fedjob_workloads._tables.formula import functions, sites
+from fedjob_workloads._tables.formula.functions import operands, source_column, unwrapped
+from fedjob_workloads._tables.formula.parser import parse
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.ledger import Column, Part
 
 Grouping: TypeAlias = tuple[Column, ...]
 CONDITIONS: Final = functions.CONDITIONS

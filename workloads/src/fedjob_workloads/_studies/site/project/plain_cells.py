@@ -9,13 +9,13 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final
 
-from fedjob_client._tables.pooled.ledger import Column, Part, product, unique
-from fedjob_protocol._formula.functions import unwrapped
-from fedjob_protocol._formula.tree import Node, column
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.parts import parsed
 from fedjob_workloads._studies.site.sample import expressions
+from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.ledger import Column, Part, product, unique
 
 MAX_CELLS: Final = 1000
 

@@ -6,16 +6,16 @@ from typing import Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._tables.pooled.ledger import Part
-from fedjob_client._tables.pooled.submission import ColumnSource
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._formula.functions import knots
-from fedjob_protocol._formula.tree import FormulaError, Node
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project.parts import parsed
 from fedjob_workloads._studies.survival.times import steps_of
+from fedjob_workloads._tables.formula.functions import knots
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.pooled.ledger import Part
+from fedjob_workloads._tables.pooled.submission import ColumnSource
 
 _LARGEST: Final = 1e24
 """The square of a product of six such numbers does not overflow."""

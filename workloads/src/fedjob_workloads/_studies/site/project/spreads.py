@@ -1,7 +1,7 @@
 """List the numbers and products of a fit, in which no patient may have nearly all the leverage.
 
 A column can have an outlier, and a function, a product or a narrow group can turn any large value into one.
-`fedjob_client._tables.pooled.leverage` has the test.
+`fedjob_workloads._tables.pooled.leverage` has the test.
 """
 
 from collections.abc import Iterator
@@ -10,22 +10,22 @@ from itertools import product as combinations_of
 
 import numpy as np
 
-from fedjob_client._tables.pooled.judge import MAX_COLUMNS
-from fedjob_client._tables.pooled.ledger import Part, product
-from fedjob_client._tables.pooled.leverage import LeverageTest
-from fedjob_client._tables.pooled.refusals import too_many_columns
-from fedjob_client._tables.pooled.submission import Spread
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.functions import operands, unwrapped
-from fedjob_protocol._formula.terms import distinct
-from fedjob_protocol._formula.tree import SITE, Node
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.gaps import Gaps
 from fedjob_workloads._studies.site.project.rows import FormulaRows
 from fedjob_workloads._studies.site.project.variables import crossed, own_variables
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.functions import operands, unwrapped
+from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.formula.tree import SITE, Node
+from fedjob_workloads._tables.pooled.judge import MAX_COLUMNS
+from fedjob_workloads._tables.pooled.ledger import Part, product
+from fedjob_workloads._tables.pooled.leverage import LeverageTest
+from fedjob_workloads._tables.pooled.refusals import too_many_columns
+from fedjob_workloads._tables.pooled.submission import Spread
 
 
 def spreads(study: CodedStudy) -> tuple[Spread, ...]:

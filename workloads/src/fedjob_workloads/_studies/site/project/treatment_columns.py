@@ -6,15 +6,15 @@ its own.
 
 from collections.abc import Iterator
 
-from fedjob_client._tables.pooled.submission import Figure
-from fedjob_protocol._formula.functions import source_column
-from fedjob_protocol._formula.terms import Term, distinct
-from fedjob_protocol._schemas.study_effects import containing
 from fedjob_protocol._tables.keys import value_key
+from fedjob_workloads._studies.schemas.study_effects import containing
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy, analysed_rows, cells_of_term, measurements
 from fedjob_workloads._studies.site.project.parts import Grouping
 from fedjob_workloads._studies.site.project.variables import Variables, crossed
+from fedjob_workloads._tables.formula.functions import source_column
+from fedjob_workloads._tables.formula.terms import Term, distinct
+from fedjob_workloads._tables.pooled.submission import Figure
 
 
 def balance(study: CodedStudy) -> Iterator[Figure]:

@@ -7,19 +7,19 @@ from itertools import product as combinations_of
 
 import numpy as np
 
-from fedjob_client._tables.cells import is_binary
-from fedjob_client._tables.pooled.judge import MAX_COLUMNS
-from fedjob_client._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
-from fedjob_client._tables.pooled.refusals import too_many_columns
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._formula import functions
-from fedjob_protocol._formula.functions import Levels, source_column
-from fedjob_protocol._formula.tree import Node, column
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.project.parts import Grouping
+from fedjob_workloads._tables.formula import functions
+from fedjob_workloads._tables.formula.functions import Levels, source_column
+from fedjob_workloads._tables.formula.tree import Node, column
+from fedjob_workloads._tables.pooled.judge import MAX_COLUMNS
+from fedjob_workloads._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
+from fedjob_workloads._tables.pooled.refusals import too_many_columns
+from fedjob_workloads._tables.site.cells import is_binary
 
 
 def crossed(groupings: Iterable[Sequence[Column]]) -> Grouping:

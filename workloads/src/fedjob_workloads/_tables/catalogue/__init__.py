@@ -1,0 +1,1 @@
+"""Draft and check a job from the tables that a federation's sites offer."""

@@ -1,0 +1,1 @@
+"""Programs that look at a site's table once, and then exit."""

@@ -1,0 +1,54 @@
+"""Connect a cohort with its project's analyses: their language for ``subset``, and the sums that they have sent.
+
+The project's ledger decides which rows hide a patient who withdraws.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+
+from fedjob_client._policy.project_history import ProjectHistory
+from fedjob_client.data.dataset import Array
+from fedjob_protocol._federation.projects import Project
+from fedjob_workloads._tables.cohort.state import epoch_of
+from fedjob_workloads._tables.pooled.ledger import Ledger
+from fedjob_workloads._tables.pooled.withdrawal import hiding_set
+from fedjob_workloads._tables.reading.frozen import Cohort
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.workload import cohort_rows
+
+
+@dataclass(frozen=True, slots=True)
+class SentSums:
+    """The sums over a cohort that may have left the site."""
+
+    ledger: Ledger | None
+    """``None`` if no ledger describes them all, as in a project of two sites."""
+
+    def hiding_rows(self, cohort: Cohort, is_withdrawn: Array, min_cell: int) -> Array | None:
+        """Flag the rows to leave out, so that no difference of sums shows the withdrawn; ``None`` if none do."""
+        project = cohort.project
+        rows = cohort_rows(project, cohort.table, cohort.since, epoch_of(project))
+        return hiding_set(self.ledger, rows, is_withdrawn, min_cell)
+
+
+@contextmanager
+def sent_sums(folder: Path) -> Iterator[SentSums | None]:
+    """Yield a project's sums, or ``None`` if none has left. No analysis is accepted meanwhile."""
+    history = ProjectHistory(folder)
+    with history.locked():
+        if not history.has_sent_sums():
+            yield None
+            return
+        ledgers = history.ledgers()
+        yield SentSums(Ledger.model_validate_json(ledgers[-1]) if ledgers else None)
+
+
+def rows_in_subset(project: Project, table: Table) -> Array:
+    """Flag the rows that meet the project's ``subset``; raise `ColumnError` if it cannot be computed."""
+    if project.subset is None:
+        return np.ones(table.rows, dtype=bool)
+    return cohort_rows(project, table, None, 0).meeting(project.subset)

@@ -1,0 +1,137 @@
+"""Select a project's sample from the site's table, and count the rows that each step leaves out.
+
+Of the offered rows, those in the project's ``subset`` are *eligible*. Those of them with a value in each column of
+``complete`` are the sample. Its order follows from the values, so results do not depend on the order of the source.
+"""
+
+import json
+import sqlite3
+from collections.abc import Iterable
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from fedjob_client._datasets.hashing import keys_of
+from fedjob_client.data.dataset import Array
+from fedjob_client.errors import DataError
+from fedjob_protocol._numerics.patients import count_patients
+from fedjob_protocol._tables.summary import UNUSABLE, Kind
+from fedjob_workloads._tables.cohort.analyses import rows_in_subset
+from fedjob_workloads._tables.cohort.missing_shares import rounded_share
+from fedjob_workloads._tables.cohort.orders import FreezeOrder
+from fedjob_workloads._tables.cohort.source import SourceTable
+from fedjob_workloads._tables.cohort.state import CohortFlow, CohortState, definition_of
+from fedjob_workloads._tables.reading.frozen import Cohort
+from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.strict import studies
+from fedjob_workloads._tables.strict.row_sets import _mixed, recognising_columns
+from fedjob_workloads._tables.strict.whole_file import WholeFile
+
+
+class Candidate(NamedTuple):
+    """A cohort that still has all rows of its source, in their order."""
+
+    cohort: Cohort
+    is_in_sample: Array
+
+
+def candidate_of(
+    source: SourceTable, order: FreezeOrder, keys: frozenset[str], is_offered: Array, min_cell: int
+) -> Candidate:
+    """Read the columns with these keys, and find the sample among the offered rows; raise `ClientError`."""
+    project = order.project
+    definition = definition_of(project)
+    if outside := definition.complete - definition.columns:
+        raise DataError(f"complete names {min(outside)!r}, which is no column of the project; ask for an amendment")
+    table = source.table(keys)
+    is_eligible = is_offered & rows_in_subset(project, table)
+    lacks = {key: _gaps(table, key) & is_eligible for key in definition.columns}
+    is_in_sample = is_eligible.copy()
+    for key in definition.complete:
+        is_in_sample &= ~lacks[key]
+    flow = CohortFlow(
+        subset=project.subset,
+        offered=int(is_offered.sum()),
+        eligible=int(is_eligible.sum()),
+        complete=int(is_in_sample.sum()),
+        missing={key: int(lacks[key].sum()) for key in sorted(definition.complete)},
+    )
+
+    patients = count_patients(is_eligible, table.patients)
+    shares = {}
+    for name in project.columns:
+        share = rounded_share(count_patients(lacks[name_key(name)], table.patients), patients, min_cell)
+        if share is not None:
+            shares[name] = share
+
+    whole = source.whole
+    key_in_job = dict(zip(whole.keys_in_file, whole.keys, strict=True))
+    column_lists = [*recognising_columns(whole, source.terms), *_lists_in_history(order.state_dir)]
+    cohort = Cohort(
+        state=CohortState(version=1, definition=definition, rules=order.rules, flow=flow, missing=shares),
+        project=project,
+        origin=source.origin,
+        table=table,
+        since=np.zeros(table.rows, dtype=np.int64),
+        marks=source.marks,
+        seen=np.sort(source.marks),
+        cells={key: codes for key, codes in whole.cells.items() if key_in_job[key] in keys},
+        mixed={tuple(columns): _mixed(whole, columns) for columns in column_lists},
+    )
+    return Candidate(cohort, is_in_sample)
+
+
+def selected(cohort: Cohort, flags: Array) -> Cohort:
+    """Return the flagged rows, in an order that depends only on their content."""
+    rows = np.flatnonzero(flags)
+    table = cohort.table
+    owners = cohort.marks if table.patients is None else table.patients
+    return cohort.of(rows[np.lexsort((owners[rows], value_hashes(table, table.columns)[rows]))])
+
+
+def value_hashes(table: Table, keys: Iterable[str]) -> Array:
+    """Hash the exact values that each row has in some columns."""
+    cells = {}
+    for key in sorted(keys):
+        column = table.columns[key]
+        if column.kind is Kind.CATEGORY:
+            cells[key] = keys_of([*column.levels, ""])[column.values]
+        else:
+            numbers = column.values if column.days is None else column.days
+            distinct, positions = np.unique(numbers + 0.0, return_inverse=True)
+            cells[key] = keys_of("" if np.isnan(number) else repr(number) for number in distinct.tolist())[positions]
+    return _mixed(WholeFile(rows=table.rows, cells=cells), cells)
+
+
+def with_state(cohort: Cohort, **fields: object) -> Cohort:
+    """Return a cohort with other fields in its state."""
+    return replace(cohort, state=cohort.state.model_copy(update=fields))
+
+
+def _gaps(table: Table, key: str) -> Array:
+    column = table.columns[key]
+    if column.days is not None:
+        return np.asarray(np.isnan(column.days))
+    if column.kind in UNUSABLE:  # such as the id of a cluster, of which only codes are read
+        return np.asarray(table.groups[key] < 0)
+    return gaps(column)
+
+
+def _lists_in_history(state_dir: Path) -> list[list[str]]:
+    """Return the lists of columns by which the site recognises the rows of its earlier jobs."""
+    file = state_dir / studies.FILE
+    if not file.exists():
+        return []
+    try:
+        with closing(sqlite3.connect(file, timeout=studies.LOCK_SECONDS)) as database:
+            ((version,),) = database.execute("PRAGMA user_version")
+            if not version:  # no job has been stored
+                return []
+            return [json.loads(columns) for (columns,) in database.execute("SELECT DISTINCT columns FROM files")]
+    except sqlite3.Error as error:
+        raise DataError(f"{file} cannot be read: {error}; check its permissions, or restore it") from None

@@ -1,0 +1,133 @@
+"""The data set ``csv``: a table with one example per line.
+
+All columns are numbers, except that labels may be names. The first line may name the columns. Labels that are whole
+numbers are classes from 0, other numbers are values to predict, and names are looked up in ``classes``.
+
+A fifth of the lines is held out, unless ``testPath`` names a second file. Unlike the data set ``table``, this one
+neither encodes categories nor fills missing values.
+"""
+
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+
+from fedjob_client._datasets.offer import offer_of
+from fedjob_client._datasets.users import check_not_member, held_out_of_each
+from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
+from fedjob_client.data.dataset import Array, Source, Split, path_of, random_generator
+from fedjob_client.errors import DataError
+from fedjob_protocol._numerics.patients import (
+    has_repeats,
+    patients_of,
+)
+from fedjob_protocol._tables.csv_columns import are_matched
+from fedjob_protocol.config import DataConfig
+from fedjob_protocol.declaration import built_in
+from fedjob_workloads._tables.csv.order import arranged, keys_of
+from fedjob_workloads._tables.csv.parameters import CsvParameters
+from fedjob_workloads._tables.reading.reader import naming
+
+if TYPE_CHECKING:
+    from fedjob_workloads._tables.csv.guard import CsvGuard
+
+HELD_OUT_PART: Final = 5
+"""One of this many lines is held out."""
+SPLIT_SEED: Final = 4180
+
+
+@built_in("csv", CsvParameters, needs_path=True)
+def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
+    """Read a table of prepared numbers or pixels, without missing values. Nothing is standardised.
+
+    The model takes its features in the order of the first client with a header. Other files are matched by name, for up
+    to 2,000 features; a file with other names is refused unless its ``features`` list them. A checkpoint does not store
+    the names, so list them in ``features`` if a job starts from a file.
+    """
+    paths = [path_of(config)]
+    if settings.test_path is not None:
+        paths.append(Path(settings.test_path))
+    for path in paths:
+        if not path.is_file():
+            raise DataError(f"{path}: there is no such file")
+    has_test_file = settings.test_path is not None
+
+    @cache
+    def read() -> list[Split]:
+        """Return the examples of each file. At a site with a policy, a guard checks them against its terms."""
+        from fedjob_workloads._tables.csv.guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
+
+        offer = offer_of(config)
+        check_not_member(settings.user, offer)
+        if offer is None:
+            guard = None
+        elif settings.test_path is None:
+            guard = CsvGuard(offer, training_rows=_rows)
+        else:
+            guard = CsvGuard(offer, training_rows=lambda total, _: np.arange(total))
+        tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
+        if not has_test_file:
+            return list(tables.values())
+        train_path, test_path = paths
+        if train_path != test_path:
+            refuse_parted_patients(tables[train_path].patients, tables[test_path].patients, str(test_path), "testPath")
+        return _matched(tables[train_path], tables[test_path])
+
+    def part(*, is_held_out: bool) -> Split:
+        if has_test_file:
+            train, test = read()
+            return test if is_held_out else train
+        (table,) = read()
+        if table.users is None:
+            rows = _rows(len(table), table.patients, is_held_out=is_held_out)
+        else:
+            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART, table.patients) == is_held_out)
+        patients = patients_of(table.patients, rows)
+        return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows), patients=patients)
+
+    return Source(
+        train=lambda: part(is_held_out=False),
+        test=lambda: part(is_held_out=True),
+        count_classes=lambda: _count_classes(settings, read()),
+        scale=settings.scale,
+    )
+
+
+def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
+    """Return the numbers of the training rows, or of the held-out ones. A patient's rows stay on one side."""
+    if patients is not None and has_repeats(patients):
+        return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
+    order = random_generator(SPLIT_SEED).permutation(total)
+    count = total // HELD_OUT_PART
+    return np.sort(order[:count] if is_held_out else order[count:])
+
+
+def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = None) -> Split:
+    """Read a whole file; raise `DataError` if it is too large, empty or not a table of numbers."""
+    from fedjob_workloads._tables.csv.cells import read_examples  # noqa: PLC0415 - pyarrow, only after a fork
+
+    with naming(str(path)):
+        return read_examples(path, settings, guard)
+
+
+def _matched(train: Split, test: Split) -> list[Split]:
+    """Give the held-out examples the order and the names of the training examples."""
+    names = keys_of(train.names)
+    if train.x.shape[1] == test.x.shape[1] and not are_matched(names, keys_of(test.names)):
+        raise DataError("data.parameters.testPath: its columns have other names than those of path; name them alike")
+    if train.x.shape[1] == test.x.shape[1]:
+        test = replace(arranged(test, names), names=train.names)
+    return [train, test]
+
+
+def _count_classes(settings: CsvParameters, tables: list[Split]) -> int | None:
+    if isinstance(settings.classes, int):
+        return settings.classes
+    if isinstance(settings.classes, tuple):
+        return len(settings.classes)
+    are_labels_values = any(table.y.dtype != np.int64 for table in tables)
+    if are_labels_values:
+        return None
+    return max(2, 1 + max(int(table.y.max()) for table in tables))

@@ -1,0 +1,1 @@
+"""Draft a job from tables on this machine."""

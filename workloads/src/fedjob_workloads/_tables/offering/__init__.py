@@ -1,0 +1,1 @@
+"""Profile a site's files for its offer to a federation."""
