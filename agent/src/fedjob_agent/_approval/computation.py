@@ -22,10 +22,10 @@ from fedjob_protocol._privacy.group_training import amount_of, amount_text
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.reading.keys import name_key
 
 _WORDED_OF_SCOPE: Final = (
     *("config", "sites", "minSites", "isSampled", "otherClients", "rounds", "evaluates", "initFrom"),

@@ -15,7 +15,7 @@ from fedjob_agent._policy.policy_file import parse_policy
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.connection_strings import without_password
-from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_protocol._tables.keys import name_key
 
 _PART: Final = r'"(?:[^"\\]|\\.)*"|[^."=]+'
 """One name of a key: in double quotes, or without dots, quotes and equals signs."""

@@ -38,8 +38,8 @@ from fedjob_protocol._policy.workload import all_policies, extra_models
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, WORKLOAD_OF_MODEL
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._storage.yaml_files import MAX_BYTES
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
-from fedjob_workloads._tables.reading.keys import name_key
 
 _WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 

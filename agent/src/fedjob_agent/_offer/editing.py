@@ -27,8 +27,8 @@ from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, DataError, SettingsError
 from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.wire import printable
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 
 class PolicyEditor:

@@ -21,9 +21,9 @@ from fedjob_client._policy.offers import CSV, EXAMPLES, declared_format, is_buil
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.workload import all_policies
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
 from fedjob_workloads._tables.offering.withholding import patient_warnings
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 
 def in_policy_terms(message: str, name: str) -> str:

@@ -23,7 +23,7 @@ from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._privacy.identities import is_signed_by
 from fedjob_protocol._privacy.settings import MIN_PARTIES, secure_aggregation
 from fedjob_protocol._registry.workloads import workloads_of
-from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_protocol._tables.keys import name_key
 
 CLOCK_TOLERANCE: Final = timedelta(days=1)
 """How far a researcher's clock may be ahead of the site's."""

@@ -20,9 +20,9 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import MAX_RESEARCHERS, Project, ProjectDecision
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._tables.cohort.state import CohortDefinition, definition_of
-from fedjob_workloads._tables.reading.keys import name_key
 
 
 def decision_on(folder: AgentFolder, record: ProjectRecord, policy: SitePolicy, now: datetime) -> ProjectDecision:

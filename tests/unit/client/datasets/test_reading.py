@@ -14,8 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedjob_client.errors import DataError
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import MAX_KEY, Kind
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table, table_of
 

@@ -33,13 +33,13 @@ from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._steps.loading import extend_path, offered
 from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol._user_code.scripts import find_script
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol._user_code.workspace import with_users_paths
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_workloads._tables.reading.keys import name_key
 
 FOLDER: Final = "_fingerprints"
 """The subfolder of the state directory that holds the keys and first digests."""

@@ -9,10 +9,9 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, StrictBool, model_validator
 
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import is_number, name_key, short_answers, spelling, value_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_LEVELS, Kind
 from fedjob_protocol.wire import Name
-from fedjob_workloads._tables.reading.keys import name_key, short_answers, spelling, value_key
 from fedjob_workloads._tables.reading.options import Cells, ColumnRule
 from fedjob_workloads._tables.reading.terms import ColumnTerms
 

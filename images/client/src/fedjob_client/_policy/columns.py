@@ -13,8 +13,8 @@ from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format, set_parameters
 from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE, Kind
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.options import ColumnRule
 from fedjob_workloads._tables.reading.terms import ColumnTerms
 

@@ -12,8 +12,8 @@ from fedjob_client._datasets.offer import offer_of
 from fedjob_client._policy.offers import OUTCOME
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.reading.keys import name_key
 
 
 def visible_columns(data: DataConfig) -> tuple[str, ...] | None:

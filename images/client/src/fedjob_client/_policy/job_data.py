@@ -36,10 +36,10 @@ from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_workloads._tables.cohort.state import COHORT_FILE, definition_of, read_state
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 _FILE_LAYOUT: Final = frozenset({"columns", "delimiter", "decimal", "encoding"})
 """Parameters that a site keeps to itself: it compares the rows of all jobs, so it reads them in one way."""

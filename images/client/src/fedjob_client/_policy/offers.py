@@ -20,9 +20,9 @@ from fedjob_protocol._policy.data_rules import format_objections, parameter_obje
 from fedjob_protocol._policy.terms import DataTerms
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.reading.keys import name_key
 
 CSV: Final = "csv"
 FORMATS: Final = MappingProxyType({".csv": CSV, ".npz": "npz"})

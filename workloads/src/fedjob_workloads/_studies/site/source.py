@@ -17,6 +17,7 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy.settings import DeclaredColumn, secure_aggregation
 from fedjob_protocol._steps.parameters import field_errors
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
 from fedjob_workloads._studies.rounds.gate import Gate
@@ -24,7 +25,6 @@ from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
 from fedjob_workloads._studies.site.project.judged import judged
 from fedjob_workloads._studies.site.strict_rules import ClearedRules, StrictRules
 from fedjob_workloads._studies.site.table import StudyTable
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import table_settings
 from fedjob_workloads._tables.site.rows import PreparedRows, smallest_group

@@ -29,7 +29,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._privacy.settings import DeclaredColumn
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._studies.consent import sent
@@ -64,7 +64,6 @@ from fedjob_workloads._tables.formula import sites
 from fedjob_workloads._tables.formula.terms import distinct
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.formula.tree import column as column_node
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
 from fedjob_workloads._tables.reading.table import Column, Table

@@ -7,7 +7,7 @@ which marks test rows, and which are personal. A guess is proposed only if the j
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Trainer
-from fedjob_workloads._tables.reading.keys import name_key
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.site.personal_columns import personal_columns
 from fedjob_workloads._tables.site.site_table import SiteTable
 

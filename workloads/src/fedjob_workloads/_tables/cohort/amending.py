@@ -15,6 +15,7 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import count_patients
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.cohort.analyses import SentSums, sent_sums
 from fedjob_workloads._tables.cohort.freezing import Candidate, candidate_of, selected, value_hashes, with_state
 from fedjob_workloads._tables.cohort.orders import FreezeOrder
@@ -27,7 +28,6 @@ from fedjob_workloads._tables.cohort.state import (
     read_state,
 )
 from fedjob_workloads._tables.reading.frozen import Cohort, load_cohort, store_cohort
-from fedjob_workloads._tables.reading.keys import name_key
 
 MAX_CHANGED_SHARE: Final = 0.1
 """The share of its rows that a cohort may lose by a refresh. More suggests new ids or another recoding."""

@@ -18,14 +18,13 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import folded, is_number, key_among, name_key, value_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._tables.cohort.freezing import value_hashes
 from fedjob_workloads._tables.cohort.source import SourceTable, cohort_keys, hashes, whole_patients
 from fedjob_workloads._tables.cohort.state import PatientKeys
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.frozen import Cohort
-from fedjob_workloads._tables.reading.keys import folded, key_among, name_key, value_key
 from fedjob_workloads._tables.reading.roles import _normalized_id
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import gaps

@@ -18,8 +18,8 @@ from fedjob_client._datasets.offer import Offer, small_groups_rule
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patients_by_code, patients_of
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_workloads._tables.reading.grid import Grid, distinct
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 
 
 class CsvGuard:

@@ -12,10 +12,10 @@ from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import DataError
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.csv_columns import MAX_NAME_BYTES, MAX_NAMES, MAX_NOTES, CsvColumns, hashed, places_of
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._tables.reading.header import NUMERAL
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.reader import load_libraries
 
 

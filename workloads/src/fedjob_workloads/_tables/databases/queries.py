@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple
 
 from fedjob_client._datasets.database_urls import is_database_url
 from fedjob_client.errors import DataError, StoreUnreachableError
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.databases.query_result import ResultColumn, write_result
 from fedjob_workloads._tables.databases.sql_text import query_of_view, with_strict_names, without_ending
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.limits import MAX_CELL_BYTES, MAX_SHEET_CELLS, check_limit
 
 CONNECT_SECONDS: Final = 20

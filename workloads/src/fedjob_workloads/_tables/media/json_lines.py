@@ -22,11 +22,11 @@ from typing import BinaryIO, Final
 import pyarrow as pa
 
 from fedjob_client.errors import ColumnError, DataError
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_workloads._tables.reading.encoding import as_utf8
 from fedjob_workloads._tables.reading.formats import unpacked
 from fedjob_workloads._tables.reading.grid import Grid
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.kinds import _fewest_patients, _is_patient_index
 from fedjob_workloads._tables.reading.limits import check_limit
 from fedjob_workloads._tables.reading.objects import text_of

@@ -23,9 +23,9 @@ from typing import Final, NamedTuple
 from fedjob_client.data.picture_files import SUFFIXES
 from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._tables.media.label_warnings import CONFIRM_CLASSES, Fault
 from fedjob_workloads._tables.media.split_folders import UNLABELLED, doubled_folders, split_families
-from fedjob_workloads._tables.reading.keys import value_key
 from fedjob_workloads._tables.reading.limits import check_limit
 from fedjob_workloads._tables.reading.split_column import Side, is_split_column, side_of
 

@@ -31,6 +31,7 @@ from fedjob_client.data.picture_files import (
 )
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_workloads._tables.media.images import ImagesParameters
 from fedjob_workloads._tables.media.label_warnings import Fault
 from fedjob_workloads._tables.media.listing import Listing
@@ -39,7 +40,6 @@ from fedjob_workloads._tables.media.picture_tables import FILE_NAMES, columns_of
 from fedjob_workloads._tables.media.records import LABEL_NAMES, Records
 from fedjob_workloads._tables.media.unused_columns import with_unused_columns
 from fedjob_workloads._tables.reading.grid import Grid
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 from fedjob_workloads._tables.reading.objects import text_of
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import interpreted, naming

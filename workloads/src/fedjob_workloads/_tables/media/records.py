@@ -23,7 +23,7 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.keys import GAPS, name_key, near_names, value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.media.example_parameters import ExampleParameters
 from fedjob_workloads._tables.media.json_lines import JsonLines, json_lines, unpacked_start
@@ -31,7 +31,6 @@ from fedjob_workloads._tables.media.label_warnings import Fault
 from fedjob_workloads._tables.reading.codes import two_spellings
 from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, distinct, is_text
-from fedjob_workloads._tables.reading.keys import GAPS, name_key, value_key
 from fedjob_workloads._tables.reading.limits import MAX_CELL_BYTES
 from fedjob_workloads._tables.reading.objects import text_of
 from fedjob_workloads._tables.reading.options import Cell, Wanted

@@ -21,6 +21,7 @@ from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.media.chat_messages import NoExampleError
 from fedjob_workloads._tables.media.json_lines import Lines, in_utf8, json_lines, start_of
 from fedjob_workloads._tables.media.label_warnings import Fault
@@ -39,7 +40,6 @@ from fedjob_workloads._tables.media.text_forms import (
 )
 from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.media.unused_columns import naming_keys, with_unused_columns
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.table import Table
 

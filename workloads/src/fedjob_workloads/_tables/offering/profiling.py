@@ -38,6 +38,7 @@ from fedjob_protocol._numerics.patients import (
     patients_by_code,
     patients_of,
 )
+from fedjob_protocol._tables.keys import folded, key_among, name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import integral
@@ -48,7 +49,6 @@ from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.header import SAMPLE_ROWS
-from fedjob_workloads._tables.reading.keys import folded, key_among, name_key, value_key
 from fedjob_workloads._tables.reading.limits import check_limit
 from fedjob_workloads._tables.reading.margins import _UNIT
 from fedjob_workloads._tables.reading.offered import as_stated, contradiction, value_counts, with_terms

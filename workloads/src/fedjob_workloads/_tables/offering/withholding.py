@@ -10,8 +10,8 @@ from fedjob_agent._offer.changes import dotted_key
 from fedjob_agent._offer.profiles import ColumnProfile, FileProfile
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.keys import name_key
 
 
 def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:

@@ -14,9 +14,9 @@ import numpy as np
 import pyarrow as pa
 
 from fedjob_client.errors import DataError
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import MIN_CELL, NO, YES
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, distinct, is_text
-from fedjob_workloads._tables.reading.keys import value_key
 from fedjob_workloads._tables.reading.table import Column
 
 _CODE: Final = re.compile(r"[0-9]+(\.[0-9]*)?")

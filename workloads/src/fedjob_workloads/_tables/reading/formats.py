@@ -15,10 +15,10 @@ from typing import Final
 import pyarrow as pa
 
 from fedjob_client.errors import DataError, one_line
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.delimited import read_delimited
 from fedjob_workloads._tables.reading.encoding import NO_TABLE
 from fedjob_workloads._tables.reading.grid import Grid, _without_empty_rows, tidied
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
 from fedjob_workloads._tables.reading.margins import without_margins
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted

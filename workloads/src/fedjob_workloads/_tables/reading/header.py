@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from fedjob_client.errors import DataError
-from fedjob_workloads._tables.reading.keys import GAPS, GAPS_AMONG_NUMBERS, folded, name_key
+from fedjob_protocol._tables.keys import GAPS, folded, name_key
+from fedjob_workloads._tables.reading.gaps import GAPS_AMONG_NUMBERS
 from fedjob_workloads._tables.reading.options import FileFormat
 
 SAMPLE_ROWS: Final = 200

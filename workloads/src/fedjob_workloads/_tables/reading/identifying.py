@@ -13,10 +13,10 @@ from contextlib import suppress
 from typing import Final
 
 from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid, distinct, is_text
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.kinds import kind_by_variety
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.personal import identifies_patients, stand_ins

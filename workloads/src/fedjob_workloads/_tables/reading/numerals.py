@@ -15,8 +15,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.keys import GAPS, folded
+from fedjob_workloads._tables.reading.gaps import GAPS_AMONG_NUMBERS
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, as_numpy, is_text
-from fedjob_workloads._tables.reading.keys import GAPS, GAPS_AMONG_NUMBERS, folded
 from fedjob_workloads._tables.reading.options import FileFormat
 
 _SAMPLE: Final = 1000

@@ -13,8 +13,8 @@ from typing import Final
 import pyarrow as pa
 
 from fedjob_client.errors import DataError
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.grid import Arrow, Grid
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.limits import MAX_SHEET_CELLS, check_limit
 from fedjob_workloads._tables.reading.options import FileFormat
 

@@ -16,8 +16,8 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 from pydantic import BeforeValidator, Field, field_validator, model_validator
 from pydantic.alias_generators import to_snake
 
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.reading.keys import name_key, value_key
 from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 Cell: TypeAlias = bool | int | float | Annotated[str, Field(max_length=253)]

@@ -13,9 +13,9 @@ import pyarrow.compute as pc
 import pyarrow.parquet
 
 from fedjob_client.errors import DataError, one_line
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.dates import DAY_SECONDS
 from fedjob_workloads._tables.reading.grid import _DECLARED_TEXTS, _DURATIONS, Arrow, Grid, as_numpy
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.limits import MAX_PARQUET_CELLS, MAX_ROWS, check_limit
 from fedjob_workloads._tables.reading.options import Wanted
 

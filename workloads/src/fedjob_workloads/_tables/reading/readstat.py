@@ -17,11 +17,11 @@ import pyarrow as pa
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, one_line
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.reading.catalogs import catalog_locations
 from fedjob_workloads._tables.reading.dates import DAY_SECONDS, SERIALS
 from fedjob_workloads._tables.reading.grid import _DURATIONS, Arrow, Grid, _Facts, as_numpy, is_text
-from fedjob_workloads._tables.reading.keys import value_key
 from fedjob_workloads._tables.reading.limits import MAX_PARQUET_CELLS
 
 _FORMATS: Final = {

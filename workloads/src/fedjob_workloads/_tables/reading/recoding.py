@@ -21,12 +21,11 @@ import pyarrow.compute as pc
 
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.keys import GAPS, folded, is_number, key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind
 from fedjob_workloads._tables.reading.codes import as_code, has_verbatim_codes, two_spellings_error
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
-from fedjob_workloads._tables.reading.keys import GAPS, folded, key_among, name_key, value_key
 from fedjob_workloads._tables.reading.objects import _without_mark, cells_of
 from fedjob_workloads._tables.reading.options import Cell, ColumnRule, FileFormat, Wanted
 

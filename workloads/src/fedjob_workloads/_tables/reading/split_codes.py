@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from fedjob_workloads._tables.reading.keys import GAPS, value_key
+from fedjob_protocol._tables.keys import GAPS, value_key
 
 CODED_AT_MEMBER: Final = (
     "a column seems to mark test rows with codes, but any row may be trained on; in the site's policy, name it as "

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from fedjob_protocol._tables.keys import key_among, value_key
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.keys import key_among, value_key
 
 MAX_LISTED: Final = 20
 """Most values of a column, or classes, that a site publishes without being asked."""

@@ -22,10 +22,10 @@ from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, Shee
 
 from fedjob_client.errors import DataError, one_line
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.encoding import NO_TABLE
 from fedjob_workloads._tables.reading.grid import _DURATIONS, _NO_FACTS, _UNCALCULATED, Arrow, Grid, _Facts
 from fedjob_workloads._tables.reading.header import SAMPLE_ROWS, Row, find_layout
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.limits import MAX_SHEET_CELLS, MAX_WORKBOOK_BYTES, check_limit
 from fedjob_workloads._tables.reading.markup import Markup, check_cells, repacked
 from fedjob_workloads._tables.reading.objects import cells_of, text_of

@@ -13,9 +13,8 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.keys import near_names, value_key
 from fedjob_protocol._tables.summary import NO, YES, Kind
-from fedjob_workloads._tables.reading.keys import value_key
 from fedjob_workloads._tables.reading.table import Column, Table
 
 

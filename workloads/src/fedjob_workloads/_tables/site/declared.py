@@ -14,6 +14,7 @@ from fedjob_client.errors import ColumnError
 from fedjob_client.trainer import Array
 from fedjob_protocol._numerics.sums import power_sums
 from fedjob_protocol._privacy.settings import DeclaredColumn
+from fedjob_protocol._tables.keys import key_among, name_key, short_answers, value_key
 from fedjob_protocol._tables.summary import (
     MIN_CELL,
     NO,
@@ -26,7 +27,6 @@ from fedjob_protocol._tables.summary import (
     SampleCounts,
     SiteSummary,
 )
-from fedjob_workloads._tables.reading.keys import key_among, name_key, short_answers, value_key
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import column_of

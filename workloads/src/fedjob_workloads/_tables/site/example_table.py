@@ -32,7 +32,7 @@ from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsE
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import key_among
+from fedjob_protocol._tables.keys import key_among, name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
@@ -41,7 +41,6 @@ from fedjob_workloads._tables.media.images import ImagesParameters
 from fedjob_workloads._tables.media.label_warnings import Fault, class_doubts, contradictions
 from fedjob_workloads._tables.media.listing import Listing
 from fedjob_workloads._tables.media.texts import TextsParameters
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.table import Column, Table
 from fedjob_workloads._tables.site.cells import gaps
 from fedjob_workloads._tables.site.opening.labels import blank_label

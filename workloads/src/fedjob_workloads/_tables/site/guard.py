@@ -26,10 +26,10 @@ from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_protocol.config import Role
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import as_category, column_of
 from fedjob_workloads._tables.site.limits import EncodedColumn, check_limits, check_parameters, objections

@@ -14,9 +14,9 @@ import numpy as np
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_workloads._tables.reading.keys import name_key
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table, table_of
 from fedjob_workloads._tables.reading.table import Table

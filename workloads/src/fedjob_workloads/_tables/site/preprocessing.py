@@ -20,9 +20,9 @@ from fedjob_client._models.cox import survival_labels
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import ArchitectureError, ColumnError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Kind, Outcome
-from fedjob_workloads._tables.reading.keys import key_among
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Column, Table
 from fedjob_workloads._tables.site.cells import as_category, column_of, gaps

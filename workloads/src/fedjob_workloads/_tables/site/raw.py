@@ -11,9 +11,9 @@ import numpy as np
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
+from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.keys import key_among
 from fedjob_workloads._tables.reading.table import Column, Table
 from fedjob_workloads._tables.site.cells import as_category, column_of
 

@@ -18,10 +18,10 @@ import numpy as np
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._models.family import Family
 from fedjob_client.data.dataset import Array, Dataset
+from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 from fedjob_protocol.algorithms import AlgorithmError, Training
-from fedjob_workloads._tables.reading.keys import key_among
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import as_category, as_yes_or_no, column_of, gaps
 from fedjob_workloads._tables.site.preprocessing import inputs
