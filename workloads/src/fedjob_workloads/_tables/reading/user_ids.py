@@ -13,7 +13,8 @@ import numpy as np
 from fedjob_client._datasets.hashing import keys_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.keys import _TAGGED_GAPS, GAPS, value_key
+from fedjob_protocol._tables.keys import GAPS, value_key
+from fedjob_workloads._tables.reading.gaps import _TAGGED_GAPS
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.options import FileFormat
 
