@@ -11,7 +11,7 @@ from fedjob_operator._report.csv_lines import HEADER
 from fedjob_operator._report.privacy import Privacy
 from fedjob_operator._report.workload import workload_attributes
 from fedjob_workloads._studies.paper.document import Paper
-from fedjob_workloads._studies.schemas.study_equation import Equation
+from fedjob_workloads._studies.schemas.equation import Equation
 from generator.keys import Keys
 from generator.markdown import codes, page, table
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.formula.functions import _OUTER_SIGNATURES, COMPARISONS, DAYS, MAX_KNOTS, SIGNATURES
 from generator.keys import Keys
 from generator.markdown import code, codes, page, table

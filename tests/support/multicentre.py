@@ -5,7 +5,7 @@ import pandas as pd
 
 from fedjob_client.testing import simulate
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.schemas.study_result import term_name
+from fedjob_workloads._studies.schemas.result import term_name
 
 
 def trial(seed, sizes=(90, 140, 60, 110), *, spread=0.8, base=0.0, interaction=0.0):

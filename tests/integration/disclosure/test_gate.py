@@ -24,8 +24,8 @@ from fedjob_workloads._studies.regression import glm
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.study_inputs import plan_inputs
-from fedjob_workloads._studies.schemas.study_outline import InputOutline
+from fedjob_workloads._studies.schemas.inputs import plan_inputs
+from fedjob_workloads._studies.schemas.outline import InputOutline
 from fedjob_workloads._studies.site import table as site_table
 from fedjob_workloads._studies.site.project import route
 from fedjob_workloads._tables.formula.tree import column

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from fedjob_workloads._studies.schemas.withheld import of_model
 from fedjob_workloads._studies.site.project import lists, treatment_columns
+from fedjob_workloads._tables.schemas.withheld import of_model
 from tests.integration.disclosure.patients import patients, with_women
 from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject

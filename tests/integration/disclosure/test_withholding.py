@@ -5,11 +5,11 @@ import pytest
 
 from fedjob_client.testing import simulate
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._studies.site import withholding
 from fedjob_workloads._studies.site.strict_rules import StrictRules
 from fedjob_workloads._studies.table_one.samples import Samples
+from fedjob_workloads._tables.schemas import withheld
 from tests.integration.disclosure.patients import patients
 from tests.integration.disclosure.protection import VICTIM
 from tests.support.disclosure.project import LocalProject

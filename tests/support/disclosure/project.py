@@ -38,7 +38,7 @@ from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_protocol.algorithms import Totals
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.cohort import changes
 from fedjob_workloads._tables.cohort.program import outcome_json
 from fedjob_workloads._tables.project.gate import ProjectGate

@@ -28,7 +28,7 @@ from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord, StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.checks.rehearsal import survey_here
 from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from fedjob_workloads._tables.survey.totals import pool_totals, survey_layout

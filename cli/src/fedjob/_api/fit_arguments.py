@@ -12,7 +12,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.requests import MAX_EXCEPTION
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._tables.summary import TABLE
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.formula.unsupported import refusal_of_settings
 
 _COMMON: Final = ("by", "subset", "model", "positive", "robust", "sites", "privacy", "clients", "dir")

@@ -20,8 +20,8 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 

@@ -48,8 +48,8 @@ from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.drafting.rehearsal import rehearse
 from fedjob_workloads._tables.drafting.survey_lines import findings, survey_rows
 

@@ -18,8 +18,8 @@ from fedjob_protocol._registry.builtin import MODELS
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._studies.schemas.families import ORDINAL
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.tree import Node
 

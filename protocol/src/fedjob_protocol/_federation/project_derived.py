@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.tree import DerivedColumn, FormulaError
 

@@ -23,7 +23,7 @@ from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.formula.derived import defined
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.tree import DerivedColumn, FormulaError

@@ -26,7 +26,7 @@ from fedjob_protocol.declaration import (
 from fedjob_protocol.training import Precision
 from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole, is_absent
 from fedjob_workloads._studies.schemas.family_table import FAMILIES
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 
 class TreeParameters(Message):

@@ -19,9 +19,9 @@ from fedjob_protocol._tables.summary import MAX_NOTES, Question, SiteSummary, Ta
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.algorithms import Algorithm, Sum
 from fedjob_protocol.wire import MAX_MESSAGE, Answer, Message
-from fedjob_workloads._studies.schemas.study_inputs import StudyInput
-from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.inputs import StudyInput
+from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._tables.survey.mismatches import Findings
 
 EXAMPLES: Final = "examples"

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 from pydantic import BeforeValidator, Field, model_validator
 
 from fedjob_protocol.wire import Answer, Lines, Name, ShortText
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 MAX_RESULT_BYTES: Final = 512 << 10
 """The limit for all results of one step as JSON. Records are sent whole to the operator and to standby aggregators."""

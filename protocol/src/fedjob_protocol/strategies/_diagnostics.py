@@ -12,7 +12,7 @@ import numpy as np
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.preparation import INTERCEPT
-from fedjob_workloads._studies.schemas.study_result import Effect
+from fedjob_workloads._studies.schemas.result import Effect
 
 SEPARATED: Final = "it predicts the outcome of some rows perfectly, as in a group without events (separation)"
 """The reason of a coefficient whose likelihood has its maximum at infinity."""

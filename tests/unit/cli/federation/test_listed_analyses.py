@@ -19,7 +19,7 @@ from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import Project
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 KEY = f"ed25519:{'0' * 64}"
 COLUMNS = [

@@ -15,7 +15,7 @@ from fedjob._manifest.writing import manifest_text
 from fedjob_operator._api.types import Label
 from fedjob_protocol._storage.yaml_files import read_documents
 from fedjob_workloads._studies.drafting.document import has_single_effect
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.survey.warnings import far, missing_code
 from tests.integration.steering import invoke
 

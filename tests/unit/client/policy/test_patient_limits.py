@@ -15,12 +15,12 @@ from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.algorithms import DisclosureError, State
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.table_one.quantiles import _winsorised
 from fedjob_workloads._studies.table_one.samples import Samples
 from fedjob_workloads._tables.checks.rehearsal import rehearse
 from fedjob_workloads._tables.formula.tree import column
 from fedjob_workloads._tables.pooled.isolation import isolates_few
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.rows import JoiningSite
 from fedjob_workloads._trees.algorithm import Boosting
 from tests.support.visits import names, visits

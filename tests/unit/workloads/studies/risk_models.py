@@ -1,7 +1,7 @@
 """Predictions and validations of a report, in one process."""
 
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs
-from fedjob_workloads._studies.schemas.study_equation import stored_equation
+from fedjob_workloads._studies.schemas.equation import stored_equation
 
 
 def predictions(report, rows, time=None):

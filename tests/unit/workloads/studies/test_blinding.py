@@ -7,8 +7,8 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_workloads._studies.design.model_frame import Consent, model_frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import blinded_sums, outline_sums, pooled_outline
-from fedjob_workloads._studies.schemas.study_inputs import plan_inputs
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.inputs import plan_inputs
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.site.outline import site_outline
 from fedjob_workloads._studies.site.surveyed_rows import blinded_columns
 from fedjob_workloads._studies.site.table import _family

@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.competing.aalen_johansen import cumulative_incidence
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from tests.unit.workloads.studies.cohorts import competing_cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import effects, studied

@@ -6,7 +6,7 @@ from pydantic import ValidationError
 
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.terms import expand, label
 from fedjob_workloads._tables.formula.tree import FormulaError

@@ -14,8 +14,8 @@ from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.flags import flags_against_totals
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.inputs.totals import PooledInput, PooledOutline
-from fedjob_workloads._studies.schemas.study_inputs import study_inputs
-from fedjob_workloads._studies.schemas.study_outline import InputOutline
+from fedjob_workloads._studies.schemas.inputs import study_inputs
+from fedjob_workloads._studies.schemas.outline import InputOutline
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 from fedjob_workloads._tables.checks.rehearsal import survey_here
 from fedjob_workloads._tables.survey.pooling import pool

@@ -14,7 +14,7 @@ from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.outcome_rules import Tally, uneven_arms
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
-from fedjob_workloads._studies.schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes
+from fedjob_workloads._studies.schemas.outcomes import Arm, AskedOutcome, AskedOutcomes
 from fedjob_workloads._tables.checks.rehearsal import survey_here
 from tests.support.disclosure.project import LocalProject
 from tests.unit.client.policy import strict_member

@@ -10,7 +10,7 @@ from fedjob_workloads._studies.design.model_frame import Consent, model_frame
 from fedjob_workloads._studies.propensity.limits import is_concentrated
 from fedjob_workloads._studies.propensity.overlap import safe_counts
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.site import table as study_table
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.registries import PROPENSITY, registry

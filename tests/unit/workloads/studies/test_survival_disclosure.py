@@ -7,7 +7,7 @@ from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
 from fedjob_workloads._studies.design.model_frame import Consent, model_frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.census import Census
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.site import table as _study_table
 from fedjob_workloads._studies.survival.disclosure import objections
 from tests.unit.workloads.studies.cohorts import cohort, competing_cohort

@@ -3,7 +3,7 @@
 import pytest
 
 import fedjob
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 IMPUTATION = "multiple imputation is not supported.*complete rows"
 MATCHING = 'matching is not supported.*estimand="ATT"'

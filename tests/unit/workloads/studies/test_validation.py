@@ -11,7 +11,7 @@ from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_frame import Consent
 from fedjob_workloads._studies.prediction.concordance import pair_sums
 from fedjob_workloads._studies.prediction.limits import blocks
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.risk_models import measures

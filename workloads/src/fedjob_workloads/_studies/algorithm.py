@@ -20,7 +20,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.rounds.gate import Gate
-from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._tables.formula.tree import FormulaError
 

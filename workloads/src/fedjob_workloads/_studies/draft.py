@@ -32,7 +32,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
 from fedjob_workloads._studies.drafting.groups import may_compute_groups
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 

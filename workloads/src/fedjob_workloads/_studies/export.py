@@ -22,7 +22,7 @@ from fedjob_operator._report.plain_text import estimate_lines
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.paper.labels import WARNING_STARTS
-from fedjob_workloads._studies.schemas.study_equation import stored_equation
+from fedjob_workloads._studies.schemas.equation import stored_equation
 
 _START_AGAIN: Final = "Correct the formula, its settings or the tables as the message says, and start a new job."
 

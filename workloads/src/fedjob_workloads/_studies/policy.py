@@ -29,9 +29,9 @@ from fedjob_workloads._studies.consent.facts import facts_of_models
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
 from fedjob_workloads._studies.schemas.families import COX
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, study_inputs
-from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.inputs import InputKind, study_inputs
+from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.tree import SITE
 
 _EXPRESSIONS: Final = ("formula", "subset", "propensity")

@@ -13,7 +13,7 @@ from fedjob_agent._workload import WorkloadPredict
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs
-from fedjob_workloads._studies.schemas.study_equation import stored_equation
+from fedjob_workloads._studies.schemas.equation import stored_equation
 
 
 class StudyPredict(WorkloadPredict):

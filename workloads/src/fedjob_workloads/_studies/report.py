@@ -21,8 +21,8 @@ from fedjob_workloads._studies.paper.printing import printed_lines
 from fedjob_workloads._studies.paper.spreadsheet import study_lines
 from fedjob_workloads._studies.paper.topic import RecordList
 from fedjob_workloads._studies.paper.webpage import study_page
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 class StudyReport(WorkloadReport):

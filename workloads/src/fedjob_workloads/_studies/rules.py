@@ -17,9 +17,9 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import TrainingSetting, WorkloadRules
 from fedjob_workloads._studies.design.formula_problems import formula_problems
 from fedjob_workloads._studies.design.table_parameters import contradictions
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import in_model
-from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import in_model
+from fedjob_workloads._studies.schemas.validation import LEAVE_SITE_OUT, MIN_MASKED_SITES
 
 MAX_SENT_BYTES: Final = 512 << 10
 """Half of the answer in which a member gets its job."""

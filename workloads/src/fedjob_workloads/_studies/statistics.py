@@ -12,7 +12,7 @@ from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.inputs.statistics import InputComparison, InputSurvey
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 
 class StudyStatisticsPart(WorkloadStatistics):

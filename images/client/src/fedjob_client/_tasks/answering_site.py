@@ -25,9 +25,9 @@ from fedjob_protocol._statistics.interface import Inquiry, Screener, Statistic
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.summary import Question, SiteSummary
-from fedjob_workloads._studies.schemas.study_inputs import StudyInput
-from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.inputs import StudyInput
+from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._tables.site.trainer import TableTrainer
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a site names it in its policy"

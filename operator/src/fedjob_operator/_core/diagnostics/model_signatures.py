@@ -19,7 +19,7 @@ from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.model_signature import Meaning, disagreement
 from fedjob_protocol._steps.api import ClientAnswer
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
-from fedjob_workloads._studies.schemas.study_result import with_site_names
+from fedjob_workloads._studies.schemas.result import with_site_names
 
 EVALUATOR: Final = -1
 """The index that stands for the evaluator among those of the clients."""

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from fedjob_protocol._policy.terms import Consents
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from fedjob_workloads._studies.schemas.study_parameters import FurtherModel
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import FurtherModel
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.terms import distinct
 
 

@@ -12,9 +12,9 @@ from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_terms import offered_consents
 from fedjob_protocol._policy.method_rules import alternatives
 from fedjob_protocol._policy.terms import BUILT_IN, Consents, Objection
-from fedjob_workloads._studies.schemas.study_selection import Selection, select
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
-from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._studies.schemas.selection import Selection, select
+from fedjob_workloads._studies.schemas.settings import StudySettings
+from fedjob_workloads._studies.schemas.validation import LEAVE_SITE_OUT
 from fedjob_workloads._tables.formula.sites import names_sites
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import SITE, Node

@@ -10,8 +10,8 @@ from typing import Final
 
 from fedjob_workloads._studies.consent.facts import StudyAtSite
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, sum_kind
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, study_inputs
-from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._studies.schemas.inputs import InputKind, study_inputs
+from fedjob_workloads._studies.schemas.validation import LEAVE_SITE_OUT
 from fedjob_workloads._tables.formula.tree import SITE
 
 

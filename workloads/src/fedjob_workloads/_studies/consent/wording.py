@@ -6,9 +6,9 @@ Each model of a plan is described in full, with the settings that it inherits.
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_validation import APPARENT, LEAVE_SITE_OUT, Validation
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.validation import APPARENT, LEAVE_SITE_OUT, Validation
 
 _POPULATIONS: Final = {
     "ATE": "all patients",

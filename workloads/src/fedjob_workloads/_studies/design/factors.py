@@ -6,7 +6,7 @@ the levels of that column, and the second model must still take it as a number.
 
 from collections.abc import Mapping
 
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 
 

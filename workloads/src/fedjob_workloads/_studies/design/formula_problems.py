@@ -7,7 +7,7 @@ parameters, so that the stored results of such a study still open.
 from collections.abc import Iterator
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.functions import operands, uncoded
 from fedjob_workloads._tables.formula.terms import Formula, Term, distinct, label
 from fedjob_workloads._tables.formula.tree import Node

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 
 from fedjob_protocol._tables.keys import key_among, value_key
 from fedjob_workloads._studies.design.outcome import Outcome, PlanOutcome, has_single_code
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.tree import Node
 
 

@@ -19,7 +19,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 _Cached = TypeVar("_Cached")

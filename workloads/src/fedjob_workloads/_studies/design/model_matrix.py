@@ -25,7 +25,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.splines import natural_spline
-from fedjob_workloads._studies.schemas.study_result import Part, site_level, term_name
+from fedjob_workloads._studies.schemas.result import Part, site_level, term_name
 from fedjob_workloads._tables.formula.functions import Levels, knots, source_column
 from fedjob_workloads._tables.formula.terms import Term, label
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node

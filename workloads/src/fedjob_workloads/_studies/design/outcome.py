@@ -23,8 +23,8 @@ from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.schemas.families import COX, family_traits
-from fedjob_workloads._studies.schemas.study_selection import Selection
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.selection import Selection
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.derived import visible_columns
 from fedjob_workloads._tables.formula.functions import FACTORS, WRAPPERS, Levels, bound, is_logical, source_column
 from fedjob_workloads._tables.formula.tree import FormulaError, Node

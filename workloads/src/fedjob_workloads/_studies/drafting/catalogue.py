@@ -27,8 +27,8 @@ from fedjob_workloads._studies.design.outcome import PlanOutcome, outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import in_model
 from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
 from fedjob_workloads._tables.catalogue.table_draft import (
     declare_columns,

@@ -13,8 +13,8 @@ from fedjob_protocol._federation.units import Columns, listed_keys
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.factors import factor_columns
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.catalogue.column_checks import declared_categories
 from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
 

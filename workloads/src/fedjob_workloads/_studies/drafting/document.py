@@ -19,7 +19,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_workloads._studies.schemas.families import ORDINAL
-from fedjob_workloads._studies.schemas.study_parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
 from fedjob_workloads._tables.formula.functions import is_form_of
 
 ROUNDS: Final = 1000

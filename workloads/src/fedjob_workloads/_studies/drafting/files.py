@@ -24,9 +24,9 @@ from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, Table
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import in_model
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import in_model
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.drafting.declared_columns import (
     DECLARED_NOTE,
     level_names,

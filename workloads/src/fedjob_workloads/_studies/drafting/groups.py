@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from fedjob._errors import UsageError
 from fedjob._manifest.request import TablesRequest
-from fedjob_workloads._studies.schemas.study_groups import models_with_expression, named_groups
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.groups import models_with_expression, named_groups
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 

@@ -16,7 +16,7 @@ import numpy as np
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_matrix import Column
 from fedjob_workloads._studies.effects.contrasts import Fitted
-from fedjob_workloads._studies.schemas.study_effects import Covariance
+from fedjob_workloads._studies.schemas.effects import Covariance
 from fedjob_workloads._tables.formula.terms import Term
 
 MAX_SIZE: Final = 100

@@ -24,7 +24,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_effects import containing, follows_from
+from fedjob_workloads._studies.schemas.effects import containing, follows_from
 from fedjob_workloads._tables.formula.functions import Levels, source_column
 from fedjob_workloads._tables.formula.terms import Term
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node

@@ -5,7 +5,7 @@ from typing import Final
 
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import SumKind
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.outline import SiteOutline
 
 _KINDS: Final = {
     "quartiles": sent.input_quartiles,

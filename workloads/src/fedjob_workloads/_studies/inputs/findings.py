@@ -11,8 +11,8 @@ from typing import TypeAlias
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, share_flag, sites_by_flag
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._studies.survival.advice import competing_events
 from fedjob_workloads._tables.survey import warnings as _warnings
 from fedjob_workloads._tables.survey.mismatches import Findings

@@ -21,8 +21,8 @@ from fedjob_workloads._studies.inputs.totals import (
     outline_sums,
     pooled_outline,
 )
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
-from fedjob_workloads._studies.schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
 from fedjob_workloads._tables.survey.flags import NEARLY_FAR
 from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE, CODINGS, ENOUGH_ROWS, Sample, is_far
 

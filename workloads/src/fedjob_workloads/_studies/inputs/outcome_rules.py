@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from fedjob_protocol._tables.summary import MIN_CELL
-from fedjob_workloads._studies.schemas.study_outcomes import MANY_GAPS, AskedOutcome
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.outcomes import MANY_GAPS, AskedOutcome
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.terms import distinct
 from fedjob_workloads._tables.formula.tree import Node
 from fedjob_workloads._tables.survey.rules import BEYOND_CHANCE

@@ -20,8 +20,7 @@ from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_workloads._studies.inputs import outcome_rules as rules
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_outcomes import (
+from fedjob_workloads._studies.schemas.outcomes import (
     MANY_GAPS,
     MAX_ARMS,
     Arm,
@@ -29,12 +28,13 @@ from fedjob_workloads._studies.schemas.study_outcomes import (
     AskedOutcomes,
     OutcomeCounts,
 )
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import in_model
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import in_model
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.statistic import distinct_names
 from fedjob_workloads._tables.survey.warnings import SOME_SITE

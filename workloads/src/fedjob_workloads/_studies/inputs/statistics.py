@@ -29,10 +29,10 @@ from fedjob_workloads._studies.inputs.totals import (
     outline_sums,
     pooled_outline,
 )
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput, plan_inputs
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput, plan_inputs
+from fedjob_workloads._studies.schemas.outline import SiteOutline
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.comparison import may_compare
 from fedjob_workloads._tables.survey.flags import THIS_SITE
 from fedjob_workloads._tables.survey.mismatches import Findings

@@ -16,8 +16,8 @@ from pydantic import Field
 from fedjob_protocol._numerics.sums import from_fixed, is_blinded, to_fixed
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message, is_absent
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput
-from fedjob_workloads._studies.schemas.study_outline import (
+from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
+from fedjob_workloads._studies.schemas.outline import (
     LARGEST_FIGURE,
     VALUE_HASHES,
     KeptRows,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedjob_client.errors import ClientError
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs
-from fedjob_workloads._studies.schemas.study_equation import Equation
+from fedjob_workloads._studies.schemas.equation import Equation
 
 
 def main() -> None:

@@ -15,7 +15,7 @@ from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.prediction.calculation import predicted
-from fedjob_workloads._studies.schemas.study_equation import Equation
+from fedjob_workloads._studies.schemas.equation import Equation
 from fedjob_workloads._studies.site.table import column_values
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError
 from fedjob_workloads._tables.reading.options import Wanted

@@ -25,8 +25,8 @@ from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.passages import with_passages
 from fedjob_workloads._studies.paper.topic import Passage
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_result import StudyResult, Survival, TableOne, site_level
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.result import StudyResult, Survival, TableOne, site_level
 from fedjob_workloads._tables.formula.tree import SITE
 
 

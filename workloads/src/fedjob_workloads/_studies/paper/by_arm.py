@@ -28,7 +28,7 @@ from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.definitions import follows_groups, is_fixed
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_result import Characteristic, Summary, TableOne
+from fedjob_workloads._studies.schemas.result import Characteristic, Summary, TableOne
 from fedjob_workloads._tables.formula.terms import label
 
 HIDDEN_CELL: Final = ArmCell()

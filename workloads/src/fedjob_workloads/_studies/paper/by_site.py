@@ -16,7 +16,7 @@ from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, count_cell, tells_small_count
 from fedjob_workloads._studies.paper.names import Names
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.paper.columns import is_categorical
 
 

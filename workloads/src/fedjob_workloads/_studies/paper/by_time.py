@@ -16,9 +16,9 @@ from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.estimates import coefficient
 from fedjob_workloads._studies.paper.exhibits import TextTable, table_row
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_result import TableOne
-from fedjob_workloads._studies.schemas.study_survival import Cause, HazardEffect, ProbabilityAt
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._studies.schemas.result import TableOne
+from fedjob_workloads._studies.schemas.survival import Cause, HazardEffect, ProbabilityAt
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class Probability(Answer):

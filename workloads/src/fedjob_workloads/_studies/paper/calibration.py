@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.schemas.study_validation import Performance, RiskGroup
+from fedjob_workloads._studies.schemas.validation import Performance, RiskGroup
 
 
 class CalibrationPoint(Answer):

@@ -11,7 +11,7 @@ from typing import Final
 
 from fedjob_operator._report.document import ArmRow, ArmTable, AtRisk, CurvePoint, GroupSurvival
 from fedjob_workloads._studies.paper.names import Names
-from fedjob_workloads._studies.schemas.study_result import StudyResult, Survival, TableOne
+from fedjob_workloads._studies.schemas.result import StudyResult, Survival, TableOne
 
 ALL: Final = "all"
 """The name of the curve of all rows."""

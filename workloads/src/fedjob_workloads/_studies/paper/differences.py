@@ -20,7 +20,7 @@ from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_h
 from fedjob_workloads._studies.paper.definitions import columns_of, conditions_of
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_result import TableOne
+from fedjob_workloads._studies.schemas.result import TableOne
 from fedjob_workloads._tables.formula.functions import unwrapped
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import SITE, Node

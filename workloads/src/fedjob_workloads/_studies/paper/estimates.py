@@ -15,8 +15,8 @@ from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_result import Coefficient as StoredCoefficient
-from fedjob_workloads._studies.schemas.study_result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
+from fedjob_workloads._studies.schemas.result import Coefficient as StoredCoefficient
+from fedjob_workloads._studies.schemas.result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
 from fedjob_workloads._tables.paper.coefficients import wald_figures
 
 _HIDDEN_EFFECT: Final = Effect(reason=HIDDEN)

@@ -7,7 +7,7 @@ from fedjob_operator._report.document import RowFlow
 from fedjob_operator._report.suppression import is_small, shown_causes
 from fedjob_workloads._studies.paper.differences import Counts
 from fedjob_workloads._studies.paper.names import Names
-from fedjob_workloads._studies.schemas.study_result import Flow, StudyResult
+from fedjob_workloads._studies.schemas.result import Flow, StudyResult
 
 
 def row_flow(flow: Flow, events: int | None, names: Names, min_count: int) -> RowFlow:

@@ -18,8 +18,8 @@ from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.definitions import is_fixed
 from fedjob_workloads._studies.paper.labels import labels_of
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_result import (
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.result import (
     HypothesisTest,
     Part,
     StudyResult,

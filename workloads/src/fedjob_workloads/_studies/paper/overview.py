@@ -26,8 +26,8 @@ from fedjob_workloads._studies.paper.overview_excerpts import excerpts
 from fedjob_workloads._studies.paper.passages import stored_records
 from fedjob_workloads._studies.paper.topics.overview import ModelEffect
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_validation import EXTERNAL
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.validation import EXTERNAL
 from fedjob_workloads._tables.formula.terms import label
 
 _FAILED: Final = "not fitted"

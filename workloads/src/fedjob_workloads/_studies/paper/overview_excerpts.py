@@ -11,7 +11,7 @@ from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Forest, ForestLine, TableRow, TextTable, table_row
 from fedjob_workloads._studies.paper.topics.subgroups import SUBGROUPS_CAPTION
 from fedjob_workloads._studies.paper.topics.validation import EXTERNAL_CAPTION
-from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.plan import MAIN
 
 _Captioned = TypeVar("_Captioned", TextTable, Forest)
 

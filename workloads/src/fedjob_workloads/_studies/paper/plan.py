@@ -20,9 +20,9 @@ from fedjob_workloads._studies.paper.plan_methods import further_methods
 from fedjob_workloads._studies.paper.topics.equation import with_spreads
 from fedjob_workloads._studies.paper.topics.overview import OVERVIEW
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.formula.terms import label
 
 

@@ -11,7 +11,7 @@ from fedjob_workloads._studies.paper.assembly import Analysis
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.methods import model_sentences
 from fedjob_workloads._studies.paper.passages import stored_records
-from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.plan import MAIN
 
 _SETTINGS: Final = {
     "subset": "a subset",

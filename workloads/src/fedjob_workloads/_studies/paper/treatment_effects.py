@@ -19,8 +19,8 @@ from fedjob_workloads._studies.paper.by_arm import has_hidden
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import interval_text
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_effects import Comparison, TreatmentEffects
-from fedjob_workloads._studies.schemas.study_result import Effect
+from fedjob_workloads._studies.schemas.effects import Comparison, TreatmentEffects
+from fedjob_workloads._studies.schemas.result import Effect
 from fedjob_workloads._tables.paper.coefficients import wald_figures
 
 DIFFERENCE: Final = "difference"

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_propensity import Propensity
-from fedjob_workloads._studies.schemas.study_result import Part
+from fedjob_workloads._studies.schemas.propensity import Propensity
+from fedjob_workloads._studies.schemas.result import Part
 
 
 def arm_levels(words: Wording, stored: Propensity) -> list[str]:

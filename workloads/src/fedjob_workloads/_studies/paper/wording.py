@@ -18,9 +18,9 @@ from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_result import StudyResult
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.result import StudyResult
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.functions import unwrapped
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.terms import Formula, label

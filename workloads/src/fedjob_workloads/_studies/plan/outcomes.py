@@ -11,7 +11,7 @@ from dataclasses import replace
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.outcome import PlanOutcome, selects_by_outcome
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 

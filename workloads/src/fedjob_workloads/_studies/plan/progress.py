@@ -35,15 +35,15 @@ from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, O
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
 from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
 from fedjob_workloads._studies.rounds.view import CENSUS, View
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import MAIN, in_model
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import MAIN, in_model
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.table_one import TableOneSection
 from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.schemas import withheld
 
 DESCRIPTIVE: Final = (FlowSection, TableOneSection)
 """The sections that the main model keeps after a failure."""

@@ -16,8 +16,8 @@ from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.plan.progress import DESCRIPTIVE, Progress
 from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun
 from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_result import PlannedModel, StudyResult
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.result import PlannedModel, StudyResult
 from fedjob_workloads._studies.sections.flow import FlowSection
 
 _ROOMS: Final = (1.0, 1 / 2, 1 / 5, 1 / 12, 1 / 40)

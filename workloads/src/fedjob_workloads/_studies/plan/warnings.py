@@ -1,7 +1,7 @@
 """List the failures and warnings of all models of a study, for the job's status and for `fedjob survey`."""
 
-from fedjob_workloads._studies.schemas.study_plan import in_model
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.plan import in_model
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 def all_warnings(result: StudyResult) -> list[str]:

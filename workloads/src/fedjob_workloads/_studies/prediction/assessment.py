@@ -29,7 +29,7 @@ from fedjob_workloads._studies.regression.fit import Estimates, NewtonFit
 from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_validation import RiskGroup
+from fedjob_workloads._studies.schemas.validation import RiskGroup
 
 TENTHS: Final = 10
 STEEP: Final = "steep"

@@ -16,8 +16,8 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.regression.links import link_of, risk_by_time
+from fedjob_workloads._studies.schemas.equation import Baseline, Equation, EquationVariable
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_equation import Baseline, Equation, EquationVariable
 from fedjob_workloads._tables.formula.functions import knots
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.tree import SITE, Node, column

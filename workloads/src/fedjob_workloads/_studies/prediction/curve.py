@@ -13,7 +13,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_workloads._studies.prediction.assessment import Assessment
 from fedjob_workloads._studies.regression.links import link_of
-from fedjob_workloads._studies.schemas.study_validation import RecalibratedRisk
+from fedjob_workloads._studies.schemas.validation import RecalibratedRisk
 
 _POINTS: Final = 21
 _DEVIATIONS: Final = 2

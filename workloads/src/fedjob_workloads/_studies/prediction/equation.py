@@ -16,7 +16,7 @@ from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_equation import (
+from fedjob_workloads._studies.schemas.equation import (
     Baseline,
     Equation,
     EquationInput,

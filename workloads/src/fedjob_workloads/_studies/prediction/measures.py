@@ -12,7 +12,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.prediction.assessment import STEEP, Assessment, risk_group
 from fedjob_workloads._studies.prediction.concordance import binned_pair_sums, concordance
 from fedjob_workloads._studies.prediction.curve import calibration_curve
-from fedjob_workloads._studies.schemas.study_validation import Measure, MeasureName, Performance
+from fedjob_workloads._studies.schemas.validation import Measure, MeasureName, Performance
 
 MAX_ROUNDING: Final = 0.02
 """The most that rounded risks may change the AUC within sites. Beyond that, they are not trusted across sites."""

@@ -18,7 +18,7 @@ from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.prediction.risk_model import RiskModel
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_validation import EarlierModel
+from fedjob_workloads._studies.schemas.validation import EarlierModel
 from fedjob_workloads._tables.formula.terms import Term, label
 from fedjob_workloads._tables.formula.tree import FormulaError
 

@@ -22,7 +22,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.study_propensity import CovariateBalance
+from fedjob_workloads._studies.schemas.propensity import CovariateBalance
 from fedjob_workloads._tables.formula.functions import operands
 
 BALANCE: Final = "balance"

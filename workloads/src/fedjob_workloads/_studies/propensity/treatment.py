@@ -25,7 +25,7 @@ from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_effects import containing, follows_from
+from fedjob_workloads._studies.schemas.effects import containing, follows_from
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import Formula, label
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node

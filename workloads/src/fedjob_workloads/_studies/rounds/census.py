@@ -39,12 +39,12 @@ from fedjob_workloads._studies.design.outcome import (
     pooled_codes,
 )
 from fedjob_workloads._studies.rounds.task import Memory
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_selection import Selection
-from fedjob_workloads._studies.schemas.study_validation import LEAVE_SITE_OUT
+from fedjob_workloads._studies.schemas.selection import Selection
+from fedjob_workloads._studies.schemas.validation import LEAVE_SITE_OUT
 from fedjob_workloads._tables.formula import functions, sites
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
+from fedjob_workloads._tables.schemas import withheld
 
 _BLINDED: Final = -1
 _NOISE: Final = range(2**40, 2**52)

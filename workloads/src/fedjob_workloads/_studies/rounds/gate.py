@@ -18,7 +18,7 @@ from fedjob_workloads._studies.consent.outputs import OUTPUTS
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS, NO_CONSENT
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, StudySum, SumKind
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 _DEFECT: Final = "so this site does not send it; report this defect of fedjob"
 

@@ -19,8 +19,8 @@ from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 MODEL_ERRORS: Final = (AlgorithmError, FormulaError, np.linalg.LinAlgError)

@@ -16,7 +16,7 @@ from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, Pla
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.study_result import site_level
+from fedjob_workloads._studies.schemas.result import site_level
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 

@@ -21,7 +21,7 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator
 from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
-from fedjob_workloads._studies.schemas.study_survival import (
+from fedjob_workloads._studies.schemas.survival import (
     Cause,
     CompetingRisks,
     HazardEffect,
@@ -29,7 +29,6 @@ from fedjob_workloads._studies.schemas.study_survival import (
     IncidencePoint,
     ProbabilityAt,
 )
-from fedjob_workloads._studies.schemas.study_terms import Effect
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.sections.survival import SurvivalSection
 from fedjob_workloads._studies.survival.causes import COMPETING, EVENT, competing_outcome
@@ -40,6 +39,7 @@ from fedjob_workloads._studies.survival.other_events import with_other_events
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 
 class _Cause(NamedTuple):

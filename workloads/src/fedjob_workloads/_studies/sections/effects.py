@@ -24,8 +24,8 @@ from fedjob_workloads._studies.effects.treatment import TREATMENT, Treatment
 from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.study_effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
-from fedjob_workloads._studies.schemas.study_result import Effect, Part
+from fedjob_workloads._studies.schemas.effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
+from fedjob_workloads._studies.schemas.result import Effect, Part
 from fedjob_workloads._studies.sections.regression import MAIN, RegressionSection
 from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._studies.survival.cox import CoxModel

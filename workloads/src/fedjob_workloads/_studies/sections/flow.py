@@ -15,14 +15,14 @@ from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_outcomes import MANY_GAPS
-from fedjob_workloads._studies.schemas.study_result import Flow, site_level
+from fedjob_workloads._studies.schemas.outcomes import MANY_GAPS
+from fedjob_workloads._studies.schemas.result import Flow, site_level
 from fedjob_workloads._studies.sections.refusals import check_settled, unknown_words
 from fedjob_workloads._studies.survival.warnings import survival_warnings
 from fedjob_workloads._tables.formula.sites import names_sites
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
 MIN_COMPLETE_SHARE: Final = 0.5

@@ -17,14 +17,14 @@ from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, wald_test
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.study_survival import HazardEffect, PeriodModel
-from fedjob_workloads._studies.schemas.study_survival_rules import varying_term
-from fedjob_workloads._studies.schemas.study_terms import Effect, HypothesisTest
+from fedjob_workloads._studies.schemas.survival import HazardEffect, PeriodModel
+from fedjob_workloads._studies.schemas.survival_rules import varying_term
 from fedjob_workloads._studies.sections.regression import RegressionSection
 from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.periods import PeriodLikelihood
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._tables.formula.terms import Term, label
+from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest
 
 PERIODS: Final = "periods"
 _UNINFORMED: Final = "this period has no event at which different values are at risk; join it with another"

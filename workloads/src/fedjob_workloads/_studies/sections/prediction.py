@@ -23,8 +23,8 @@ from fedjob_workloads._studies.prediction.risk_model import RiskModel, fitted_mo
 from fedjob_workloads._studies.prediction.without_site import AtSomeSites, ViewWithout
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section, View
-from fedjob_workloads._studies.schemas.study_result import site_level
-from fedjob_workloads._studies.schemas.study_validation import (
+from fedjob_workloads._studies.schemas.result import site_level
+from fedjob_workloads._studies.schemas.validation import (
     APPARENT,
     EXTERNAL,
     LEAVE_SITE_OUT,

@@ -21,14 +21,14 @@ from fedjob_workloads._studies.propensity.treatment import TREATMENT
 from fedjob_workloads._studies.propensity.weights import PropensityWeights, weights_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.study_propensity import (
+from fedjob_workloads._studies.schemas.propensity import (
     CovariateBalance,
     LogOdds,
     Propensity,
     TreatmentCoefficient,
     WeightedArm,
 )
-from fedjob_workloads._studies.schemas.study_result import term_name
+from fedjob_workloads._studies.schemas.result import term_name
 
 SMALL_SIZE: Final = 30
 """The effective size below which a sandwich is too small, as it is with so few clusters."""

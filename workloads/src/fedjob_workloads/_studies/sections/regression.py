@@ -30,7 +30,7 @@ from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import regression_warnings
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section
-from fedjob_workloads._studies.schemas.study_result import Coefficient, Effect, HypothesisTest, Regression
+from fedjob_workloads._studies.schemas.result import Coefficient, Effect, HypothesisTest, Regression
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._tables.formula.terms import Term, label
 

@@ -29,7 +29,7 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.study_result import Effect, SiteEffect
+from fedjob_workloads._studies.schemas.result import Effect, SiteEffect
 from fedjob_workloads._studies.sections.site_fit import fit_alone
 
 

@@ -23,8 +23,8 @@ from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
-from fedjob_workloads._studies.schemas.study_result import HypothesisTest, Survival, SurvivalCurve
-from fedjob_workloads._studies.schemas.study_survival_rules import varying_term
+from fedjob_workloads._studies.schemas.result import HypothesisTest, Survival, SurvivalCurve
+from fedjob_workloads._studies.schemas.survival_rules import varying_term
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.regression import MAIN
 from fedjob_workloads._studies.survival.advice import SEPARATE_PERIODS

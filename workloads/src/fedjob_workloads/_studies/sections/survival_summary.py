@@ -14,8 +14,7 @@ from typing_extensions import override
 
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
-from fedjob_workloads._studies.schemas.study_survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._studies.schemas.survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
 from fedjob_workloads._studies.sections.survival import LIFE_TABLE, SurvivalSection
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.exits import EXITS, ExitTimes
@@ -25,6 +24,7 @@ from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK, StratifiedLogRank
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class SurvivalSummarySection(Section):

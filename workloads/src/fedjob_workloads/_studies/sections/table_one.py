@@ -18,8 +18,7 @@ from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_result import Characteristic, Group, Summary, TableOne
+from fedjob_workloads._studies.schemas.result import Characteristic, Group, Summary, TableOne
 from fedjob_workloads._studies.table_one.differences import standardised_difference
 from fedjob_workloads._studies.table_one.moments import Moments
 from fedjob_workloads._studies.table_one.quantiles import Distribution, Quartiles
@@ -28,6 +27,7 @@ from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.derived import visible_columns
 from fedjob_workloads._tables.formula.terms import distinct, label
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.schemas import withheld
 
 MOMENTS: Final = "moments"
 QUARTILES: Final = "quartiles"

@@ -14,7 +14,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Design
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.schemas.study_selection import select
+from fedjob_workloads._studies.schemas.selection import select
 from fedjob_workloads._tables.formula.functions import source_column
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import cells_of

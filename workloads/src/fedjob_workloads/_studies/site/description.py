@@ -13,12 +13,12 @@ from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.wording import in_words
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_plan import in_model
+from fedjob_workloads._studies.schemas.plan import in_model
 from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._studies.table_one.samples import Samples
 from fedjob_workloads._tables.checks.survey_lines import column_lines
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.trainer import TableTrainer
 
 

@@ -24,13 +24,13 @@ from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.site.own_study import SiteStudy
 from fedjob_workloads._studies.site.plan_rows import columns_of, compare_models, rows_of, sets_by_model
 from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable, naming_model
 from fedjob_workloads._studies.site.withholding import needed_columns
 from fedjob_workloads._tables.reading.table import Column
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.small_groups import small_groups

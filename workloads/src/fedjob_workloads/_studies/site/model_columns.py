@@ -18,13 +18,13 @@ from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor, coded_columns
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.survival.disclosure import local_events
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import Levels, has_levels, operands
 from fedjob_workloads._tables.formula.terms import Term, distinct, label
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.cells import cells_of, is_binary
 
 MAX_SCORES: Final = 10

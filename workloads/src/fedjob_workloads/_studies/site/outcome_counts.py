@@ -19,8 +19,8 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.inputs import outcome_rules as rules
 from fedjob_workloads._studies.inputs.outcome_rules import Tally
-from fedjob_workloads._studies.schemas.study_outcomes import Arm, AskedOutcome, AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.outcomes import Arm, AskedOutcome, AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._studies.site.surveyed_rows import in_any, may_blind
 from fedjob_workloads._tables.formula.functions import is_logical, source_column
 

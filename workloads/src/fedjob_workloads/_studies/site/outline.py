@@ -26,9 +26,9 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.totals import mean_quartiles
-from fedjob_workloads._studies.schemas.study_inputs import InputKind, StudyInput, plan_inputs
-from fedjob_workloads._studies.schemas.study_outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
-from fedjob_workloads._studies.schemas.study_plan import MAIN
+from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput, plan_inputs
+from fedjob_workloads._studies.schemas.outline import InputOutline, KeptRows, Quartiles, SiteOutline, value_hash
+from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
 from fedjob_workloads._studies.site.surveyed_rows import in_any, lacks_sample, may_blind
 from fedjob_workloads._tables.formula.tree import Node

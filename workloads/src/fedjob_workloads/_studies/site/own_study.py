@@ -18,9 +18,8 @@ from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.outline import MOST_CODES
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.analysis import StudyAnalysis
@@ -37,6 +36,7 @@ from fedjob_workloads._tables.pooled.submission import ColumnSource, Figure, Sub
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
 from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.opening.settings import column_keys
 from fedjob_workloads._tables.strict.one_site import OwnFit
 from fedjob_workloads._tables.strict.studies import StudyRecord

@@ -16,7 +16,7 @@ from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_workloads._studies.design.evaluation import evaluate
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project.parts import hidden_conditions, parsed
 from fedjob_workloads._studies.site.table import column_values
 from fedjob_workloads._tables.formula.functions import COMPARISONS, unwrapped

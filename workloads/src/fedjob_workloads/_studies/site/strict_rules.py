@@ -36,8 +36,8 @@ from fedjob_workloads._studies.consent.rules import (
 )
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.schemas.study_effects import joint_variables
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.effects import joint_variables
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.conditions import singling_subset, singling_variables
 from fedjob_workloads._studies.site.dates import check_dates
 from fedjob_workloads._studies.site.model_columns import ModelColumns

@@ -19,7 +19,7 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.functions import unwrapped
 from fedjob_workloads._tables.formula.tree import Node
 from fedjob_workloads._tables.reading.table import Column

@@ -41,13 +41,12 @@ from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.declaration import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_inputs import StudyInput
-from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import MAIN, in_model
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.inputs import StudyInput
+from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.outline import SiteOutline
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import MAIN, in_model
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.data_use import StudyDataUse
 from fedjob_workloads._studies.site.outcome_counts import outcome_counts
 from fedjob_workloads._studies.site.outline import site_outline
@@ -67,6 +66,7 @@ from fedjob_workloads._tables.formula.tree import column as column_node
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
 from fedjob_workloads._tables.reading.table import Column, Table
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.cells import as_category, column_of
 from fedjob_workloads._tables.site.declared import declared_kinds
 from fedjob_workloads._tables.site.opening.selected_rows import Rows

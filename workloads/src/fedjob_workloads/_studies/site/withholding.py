@@ -17,9 +17,8 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import patients_by_code, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.outline import MOST_CODES
 from fedjob_workloads._studies.site.surveyed_rows import in_any
@@ -28,6 +27,7 @@ from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import COMPARISONS, source_column, unwrapped
 from fedjob_workloads._tables.formula.terms import Term, distinct
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.cells import cells_of
 
 _ROUNDING: Final = 1e-9

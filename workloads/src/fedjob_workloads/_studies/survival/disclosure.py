@@ -24,7 +24,6 @@ from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.survival.times import (
     Times,
     combinations,
@@ -34,6 +33,7 @@ from fedjob_workloads._studies.survival.times import (
     period_of,
 )
 from fedjob_workloads._tables.formula.terms import distinct
+from fedjob_workloads._tables.schemas import withheld
 
 
 def objections(frame: Frame) -> list[str]:

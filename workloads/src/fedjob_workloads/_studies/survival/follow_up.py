@@ -23,9 +23,9 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._studies.survival.disclosure import keeps_curves_whole
 from fedjob_workloads._studies.survival.times import NEARLY_TIED, Times, exact_times
+from fedjob_workloads._tables.schemas import withheld
 
 _MEANS: Final = {"time": "the sum of the times", "offset": "the sum of the offsets"}
 _FLAGS: Final = {

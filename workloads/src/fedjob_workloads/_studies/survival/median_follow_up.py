@@ -12,7 +12,7 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.rounds.task import Memory
-from fedjob_workloads._studies.schemas.study_survival import MedianFollowUp
+from fedjob_workloads._studies.schemas.survival import MedianFollowUp
 from fedjob_workloads._studies.survival.causes import CAUSES, CENSORED
 from fedjob_workloads._studies.survival.exits import Exits
 from fedjob_workloads._studies.survival.kaplan_meier import median_of, plain_time

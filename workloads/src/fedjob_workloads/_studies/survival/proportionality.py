@@ -20,7 +20,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.study_result import HypothesisTest
+from fedjob_workloads._studies.schemas.result import HypothesisTest
 from fedjob_workloads._studies.survival.likelihood import CoxLikelihood
 from fedjob_workloads._tables.formula.terms import label
 

@@ -17,7 +17,7 @@ from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.study_survival import ProbabilityAt
+from fedjob_workloads._studies.schemas.survival import ProbabilityAt
 from fedjob_workloads._studies.survival.disclosure import group_flags, shared_times
 from fedjob_workloads._studies.survival.kaplan_meier import rounded
 from fedjob_workloads._studies.survival.life_table import LifeTable

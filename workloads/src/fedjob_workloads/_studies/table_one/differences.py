@@ -13,7 +13,7 @@ from statistics import fmean
 
 import numpy as np
 
-from fedjob_workloads._studies.schemas.study_result import Summary
+from fedjob_workloads._studies.schemas.result import Summary
 
 
 def standardised_difference(groups: Sequence[Summary]) -> float | None:

@@ -23,9 +23,9 @@ from fedjob_protocol._numerics.patients import (
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.schemas import withheld
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas import withheld
 
 
 @dataclass(frozen=True)

@@ -32,7 +32,7 @@ from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.wire import Message
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.without_pandas import hide_pandas

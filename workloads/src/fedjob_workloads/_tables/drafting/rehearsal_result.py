@@ -11,7 +11,7 @@ from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 class Rehearsal(Answer):

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fedjob_client.data.dataset import Array
-from fedjob_workloads._studies.schemas.withheld import of_model
 from fedjob_workloads._tables.pooled.ledger import EVERYONE, Column, Ledger, Part, unique
+from fedjob_workloads._tables.schemas.withheld import of_model
 
 
 class ColumnSource(ABC):

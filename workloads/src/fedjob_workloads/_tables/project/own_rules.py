@@ -19,7 +19,7 @@ from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.schemas.withheld import of_model
+from fedjob_workloads._tables.schemas.withheld import of_model
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.statistics import usable
 from fedjob_workloads._tables.site.trainer import TableTrainer

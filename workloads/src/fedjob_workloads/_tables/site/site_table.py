@@ -24,9 +24,9 @@ from fedjob_protocol._policy.output import OutputGate
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
-from fedjob_workloads._studies.schemas.study_inputs import StudyInput
-from fedjob_workloads._studies.schemas.study_outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.study_outline import SiteOutline
+from fedjob_workloads._studies.schemas.inputs import StudyInput
+from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
+from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Table

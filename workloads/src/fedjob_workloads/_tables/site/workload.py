@@ -24,7 +24,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm, State
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.guard import TableGuard

@@ -20,7 +20,7 @@ from fedjob_protocol._tables.summary import ColumnSummary, SiteSummary, TableSur
 from fedjob_protocol.algorithms import State
 from fedjob_protocol.strategies._diagnostics import changes_much
 from fedjob_protocol.strategies._newton import as_vector
-from fedjob_workloads._studies.schemas.study_result import Effect
+from fedjob_workloads._studies.schemas.result import Effect
 from fedjob_workloads._tables.paper.level_counts import rows_by_level
 
 FEW_ROWS: Final = 0.05

@@ -7,7 +7,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.topic import Passage, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_equation import Equation, EquationVariable
+from fedjob_workloads._studies.schemas.equation import Equation, EquationVariable
 from fedjob_workloads._tables.formula.tree import SITE
 
 

@@ -12,8 +12,8 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_survival import IncidenceCurve
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._studies.schemas.survival import IncidenceCurve
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 _METHOD: Final = "Aalen\N{EN DASH}Johansen"
 

@@ -17,7 +17,7 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Remark, TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class PeriodRatio(HazardRatio):

@@ -15,7 +15,7 @@ from fedjob_workloads._studies.paper.exhibits import TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Subject, Topic
 from fedjob_workloads._studies.paper.weighted_arms import arm_levels, arm_titles, column_title, hides_sizes
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_propensity import Propensity
+from fedjob_workloads._studies.schemas.propensity import Propensity
 
 _ESTIMANDS: Final = {
     "ATE": ("all patients", "1/e", "1/(1 \N{MINUS SIGN} e)"),

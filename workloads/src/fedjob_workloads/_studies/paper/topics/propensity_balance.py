@@ -19,8 +19,8 @@ from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.weighted_arms import arm_titles, column_title, hides_sizes
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.propensity.balance import IMBALANCED
-from fedjob_workloads._studies.schemas.study_propensity import CovariateBalance, Propensity
-from fedjob_workloads._studies.schemas.study_result import StudyResult
+from fedjob_workloads._studies.schemas.propensity import CovariateBalance, Propensity
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 class BalanceRecord(Answer):

@@ -12,7 +12,7 @@ from fedjob_workloads._studies.paper.exhibits import Exhibit, Forest, ForestLine
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.treatment_effects import DIFFERENCE, ArmFigure, ShownEffects, missing_legend
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_effects import Comparison, Modifier
+from fedjob_workloads._studies.schemas.effects import Comparison, Modifier
 
 
 class SubgroupFigure(ArmFigure):

@@ -10,9 +10,9 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit, Remark
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_survival import MedianFollowUp
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest
+from fedjob_workloads._studies.schemas.survival import MedianFollowUp
 from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class FollowUpTime(Answer):

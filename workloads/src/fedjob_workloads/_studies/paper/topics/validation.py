@@ -18,7 +18,7 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series, TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.study_validation import (
+from fedjob_workloads._studies.schemas.validation import (
     APPARENT,
     EXTERNAL,
     LEAVE_SITE_OUT,

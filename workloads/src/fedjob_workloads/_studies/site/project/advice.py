@@ -8,7 +8,7 @@ from typing import Final
 
 from fedjob_protocol._tables.keys import is_number
 from fedjob_workloads._studies.consent.rules import short_names
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project.gaps import Gaps, only_drops_gaps
 from fedjob_workloads._studies.site.project.variables import Variables
 from fedjob_workloads._studies.site.sample import expressions

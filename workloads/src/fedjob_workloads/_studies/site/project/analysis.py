@@ -15,10 +15,9 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import omitting_sites
 from fedjob_workloads._studies.design.model_matrix import coded_columns
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_parameters import StudyParameters
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project import columns, counted_pairs, lists, parts, route
 from fedjob_workloads._studies.site.project.columns import CodedStudy
 from fedjob_workloads._studies.site.project.declared import Declared
@@ -41,6 +40,7 @@ from fedjob_workloads._tables.pooled.submission import (
     Submission,
     columns_of,
 )
+from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.opening.settings import column_keys, table_settings
 
 

@@ -12,8 +12,7 @@ from functools import cached_property
 from itertools import combinations
 
 from fedjob_workloads._studies.consent.rules import short_names
-from fedjob_workloads._studies.schemas import withheld
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project import advice, parts
 from fedjob_workloads._studies.site.project.gaps import Gaps
 from fedjob_workloads._studies.site.project.parts import Grouping
@@ -23,6 +22,7 @@ from fedjob_workloads._tables.formula.terms import Formula, Term, distinct, labe
 from fedjob_workloads._tables.formula.tree import Node, column
 from fedjob_workloads._tables.pooled.ledger import EVERYONE, Column, Part, product, unique
 from fedjob_workloads._tables.pooled.submission import Figure, columns_of
+from fedjob_workloads._tables.schemas import withheld
 
 
 @dataclass(frozen=True)

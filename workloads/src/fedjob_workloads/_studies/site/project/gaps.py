@@ -5,7 +5,7 @@ This reads only the formula and the ledger, which has what accepted analyses hav
 
 from typing import NamedTuple
 
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.sample import expressions

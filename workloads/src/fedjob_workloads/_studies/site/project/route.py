@@ -5,9 +5,9 @@ from typing import Final
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.rules import changed_treatment, omitting_sites
+from fedjob_workloads._studies.schemas.effects import joint_variables
 from fedjob_workloads._studies.schemas.families import supports
-from fedjob_workloads._studies.schemas.study_effects import joint_variables
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 
 _FEWER_GROUPS: Final = "merge levels, use fewer terms"
 

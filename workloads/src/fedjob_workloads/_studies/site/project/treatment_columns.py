@@ -7,7 +7,7 @@ its own.
 from collections.abc import Iterator
 
 from fedjob_protocol._tables.keys import value_key
-from fedjob_workloads._studies.schemas.study_effects import containing
+from fedjob_workloads._studies.schemas.effects import containing
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.columns import CodedStudy, analysed_rows, cells_of_term, measurements
 from fedjob_workloads._studies.site.project.parts import Grouping

@@ -11,10 +11,10 @@ from typing import Final
 
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.schemas.study_plan import (
+from fedjob_workloads._studies.schemas.plan import (
     MAX_MODELS,
 )
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.derived import as_groups, visible_columns
 from fedjob_workloads._tables.formula.terms import Formula, distinct, expand

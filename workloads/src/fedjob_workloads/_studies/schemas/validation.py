@@ -11,7 +11,7 @@ from pydantic import Field, model_validator
 
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol.wire import Answer, Line, Message, Number
-from fedjob_workloads._studies.schemas.study_earlier_model import as_published
+from fedjob_workloads._studies.schemas.earlier_model import as_published
 
 APPARENT: Final = "Apparent"
 EXTERNAL: Final = "External"

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import Answer, Line, Message
-from fedjob_workloads._studies.schemas.study_plan import MAX_MODELS
+from fedjob_workloads._studies.schemas.plan import MAX_MODELS
 
 MAX_ARMS: Final = 20
 MANY_GAPS: Final = 0.25

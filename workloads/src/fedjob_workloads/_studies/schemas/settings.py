@@ -10,13 +10,13 @@ from pydantic import (
 
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.wire import Identifier, Line, Message, Number
+from fedjob_workloads._studies.schemas.derived import Derived, Expression
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_derived import Derived, Expression
-from fedjob_workloads._studies.schemas.study_plan import (
+from fedjob_workloads._studies.schemas.plan import (
     MAX_MODELS,
     PlanEntry,
 )
-from fedjob_workloads._studies.schemas.study_validation import Validation
+from fedjob_workloads._studies.schemas.validation import Validation
 from fedjob_workloads._tables.formula import sites
 from fedjob_workloads._tables.formula.derived import resolved
 from fedjob_workloads._tables.formula.terms import expand

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.schemas.families import families_with, supports
-from fedjob_workloads._studies.schemas.study_validation import APPARENT, EXTERNAL, EarlierModel, Validation
+from fedjob_workloads._studies.schemas.validation import APPARENT, EXTERNAL, EarlierModel, Validation
 from fedjob_workloads._tables.formula.derived import spelled_out
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.terms import Formula

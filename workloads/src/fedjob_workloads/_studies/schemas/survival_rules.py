@@ -5,7 +5,7 @@
 """
 
 from fedjob_protocol._tables.keys import value_key
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.terms import Formula, Term
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError
 

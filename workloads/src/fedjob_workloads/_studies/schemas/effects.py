@@ -8,13 +8,13 @@ are *subgroups*. Counts are true here, and the report hides small ones.
 from collections.abc import Iterable
 
 from fedjob_protocol.wire import Answer, Line
-from fedjob_workloads._studies.schemas.study_selection import Selection
-from fedjob_workloads._studies.schemas.study_settings import (
+from fedjob_workloads._studies.schemas.selection import Selection
+from fedjob_workloads._studies.schemas.settings import (
     StudySettings,
 )
-from fedjob_workloads._studies.schemas.study_terms import Effect, HypothesisTest, Part
 from fedjob_workloads._tables.formula.terms import distinct, expand
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
 
 
 class Comparison(Answer):

@@ -5,7 +5,7 @@ event are the two *causes*. A *group* is a level of ``by``, or ``None`` for all 
 """
 
 from fedjob_protocol.wire import Answer, Line
-from fedjob_workloads._studies.schemas.study_terms import Effect, HypothesisTest, Part
+from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
 
 
 class ProbabilityAt(Answer):

@@ -4,7 +4,7 @@ A row's *propensity* is its probability of being treated. Each pair has the untr
 """
 
 from fedjob_protocol.wire import Answer, Line
-from fedjob_workloads._studies.schemas.study_terms import Effect, Part
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 class WeightedArm(Answer):

@@ -6,7 +6,7 @@ main subset lend variables, so that no column is described for patients whom the
 
 from collections.abc import Iterable, Iterator
 
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.derived import visible_columns
 from fedjob_workloads._tables.formula.terms import distinct

@@ -16,23 +16,23 @@ from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob_protocol.declaration import StudyMethod
+from fedjob_workloads._studies.schemas.borrowed import borrowed_variables
+from fedjob_workloads._studies.schemas.derived import Derived
+from fedjob_workloads._studies.schemas.effects import check_effect
 from fedjob_workloads._studies.schemas.families import ORDINAL, families_with, supports
 from fedjob_workloads._studies.schemas.family_table import FAMILIES
-from fedjob_workloads._studies.schemas.study_borrowed import borrowed_variables
-from fedjob_workloads._studies.schemas.study_derived import Derived
-from fedjob_workloads._studies.schemas.study_effects import check_effect
-from fedjob_workloads._studies.schemas.study_plan import (
+from fedjob_workloads._studies.schemas.plan import (
     MAIN,
     OF_WHOLE_PLAN,
     PlanEntry,
     as_in_manifest,
     resolved_settings,
 )
-from fedjob_workloads._studies.schemas.study_propensity_rules import check_propensity
-from fedjob_workloads._studies.schemas.study_selection import Selection, select
-from fedjob_workloads._studies.schemas.study_settings import StudySettings, checked_formula, checked_subset
-from fedjob_workloads._studies.schemas.study_survival_rules import check_survival
-from fedjob_workloads._studies.schemas.study_validation_rules import check_validated_model, check_validated_times
+from fedjob_workloads._studies.schemas.propensity_rules import check_propensity
+from fedjob_workloads._studies.schemas.selection import Selection, select
+from fedjob_workloads._studies.schemas.settings import StudySettings, checked_formula, checked_subset
+from fedjob_workloads._studies.schemas.survival_rules import check_survival
+from fedjob_workloads._studies.schemas.validation_rules import check_validated_model, check_validated_times
 from fedjob_workloads._tables.formula.derived import resolved
 from fedjob_workloads._tables.formula.parser import parse, verified
 from fedjob_workloads._tables.formula.terms import Formula, expand

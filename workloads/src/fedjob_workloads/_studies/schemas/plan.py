@@ -16,7 +16,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol.wire import Line, Message
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.study_validation import spelt_out
+from fedjob_workloads._studies.schemas.validation import spelt_out
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.terms import expand
 from fedjob_workloads._tables.formula.tree import Node

@@ -9,7 +9,7 @@ from itertools import product
 from typing import Any
 
 from fedjob_protocol._tables.preparation import INTERCEPT
-from fedjob_workloads._studies.schemas.study_equation import Equation, stored_equation
+from fedjob_workloads._studies.schemas.equation import Equation, stored_equation
 from fedjob_workloads._tables.formula.parser import parse
 
 

@@ -16,14 +16,14 @@ from pydantic import Field
 
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.wire import Answer, Line, is_absent
-from fedjob_workloads._studies.schemas.study_effects import Covariance, Spline, TreatmentEffects
-from fedjob_workloads._studies.schemas.study_equation import Equation
-from fedjob_workloads._studies.schemas.study_propensity import Propensity
-from fedjob_workloads._studies.schemas.study_survival import CompetingRisks, PeriodModel, SurvivalSummary
-from fedjob_workloads._studies.schemas.study_terms import Effect as Effect  # noqa: PLC0414 - exported
-from fedjob_workloads._studies.schemas.study_terms import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
-from fedjob_workloads._studies.schemas.study_terms import Part as Part  # noqa: PLC0414 - exported
-from fedjob_workloads._studies.schemas.study_validation import Performance
+from fedjob_workloads._studies.schemas.effects import Covariance, Spline, TreatmentEffects
+from fedjob_workloads._studies.schemas.equation import Equation
+from fedjob_workloads._studies.schemas.propensity import Propensity
+from fedjob_workloads._studies.schemas.survival import CompetingRisks, PeriodModel, SurvivalSummary
+from fedjob_workloads._studies.schemas.validation import Performance
+from fedjob_workloads._tables.schemas.estimates import Effect as Effect  # noqa: PLC0414 - exported
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
+from fedjob_workloads._tables.schemas.estimates import Part as Part  # noqa: PLC0414 - exported
 
 _SITE: Final = re.compile(r"<site (\d{1,7})>")
 

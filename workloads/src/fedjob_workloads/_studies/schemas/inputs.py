@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.wire import Line, Message
-from fedjob_workloads._studies.schemas.study_plan import MAIN
-from fedjob_workloads._studies.schemas.study_selection import Selection
+from fedjob_workloads._studies.schemas.plan import MAIN
+from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.terms import Formula, distinct
 from fedjob_workloads._tables.formula.tree import Node

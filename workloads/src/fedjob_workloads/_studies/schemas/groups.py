@@ -12,8 +12,8 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.schemas.study_derived import Derived
-from fedjob_workloads._studies.schemas.study_plan import as_in_manifest
+from fedjob_workloads._studies.schemas.derived import Derived
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.derived import resolved
 from fedjob_workloads._tables.formula.parser import parse

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.schemas.families import families_with, supports
-from fedjob_workloads._studies.schemas.study_settings import StudySettings
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.terms import Formula, distinct, expand
 from fedjob_workloads._tables.formula.tree import DOT, Node
 

@@ -1,0 +1,1 @@
+"""The figures that several workloads report about tables."""
