@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fedjob_agent._invitation import read_invitation
+from fedjob_agent._joining.invitation import read_invitation
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from tests.released.federation import NAME, Federation
 from tests.released.releases import LATEST, SINCE_0_3, contents, kept, roughly

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from fedjob_agent._transport import HubError, Route, open_session, request
+from fedjob_agent._hub.transport import HubError, Route, open_session, request
 from fedjob_protocol._runtime.process import utc_now
 
 

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from fedjob_agent._link import open_link
-from fedjob_agent._loop import Agent
+from fedjob_agent._hub.link import open_link
 from fedjob_agent._offer.editing import PolicyEditor
+from fedjob_agent._running.loop import Agent
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes
 from fedjob_protocol._runtime.concurrency import background
@@ -42,7 +42,7 @@ async def test_the_catalogue_follows_new_absent_and_broken_files(hub, site, monk
     async def shows(*wanted):
         await async_wait_until(lambda: sizes() == [*wanted], f"a catalogue with {wanted}")
 
-    monkeypatch.setattr("fedjob_agent._loop.DATA_SECONDS", 0.05)
+    monkeypatch.setattr("fedjob_agent._running.loop.DATA_SECONDS", 0.05)
     async with open_link(site.folder) as link, background(Agent(link).run(), "agent"):
         (site.state / "lab.csv").unlink()
         await shows(100, "unavailable")

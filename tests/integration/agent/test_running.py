@@ -7,9 +7,9 @@ import psutil
 import pytest
 
 from fedjob_agent._approval.records import JobStore
-from fedjob_agent._link import open_link
-from fedjob_agent._loop import Agent
-from fedjob_agent._outage import outage_warning
+from fedjob_agent._hub.link import open_link
+from fedjob_agent._running.loop import Agent
+from fedjob_agent._state.outage import outage_warning
 from fedjob_protocol._federation import routes
 from fedjob_protocol._runtime.concurrency import background
 from tests.integration.agent.rig import POLICY, Site

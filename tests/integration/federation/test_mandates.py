@@ -6,7 +6,7 @@ import psutil
 import pytest
 
 from fedjob_agent._approval.review import Review
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_protocol._registry.builtin import TRAITS
 from tests.support import own_algorithm
 from tests.support.federations import Consortium

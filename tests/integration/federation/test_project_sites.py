@@ -3,8 +3,8 @@
 import pytest
 
 from fedjob._errors import FedjobError
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.cohorts import has_rows
+from fedjob_agent._state.folder import AgentFolder
 from tests.support.federations import SITES
 from tests.support.projects import made_up_files, served_project
 

@@ -7,7 +7,7 @@ import psutil
 import pytest
 import yaml
 
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder
 from tests.integration.federation.jobs import training
 from tests.integration.steering import running_first
 from tests.support.federations import SITES, Consortium, confirm

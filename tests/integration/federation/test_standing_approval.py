@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from fedjob_agent._approval.review import Review
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder
 from tests.integration.federation.jobs import training
 from tests.support.federations import at_each, confirm
 from tests.support.repository import ROOT

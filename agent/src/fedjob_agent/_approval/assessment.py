@@ -20,7 +20,7 @@ from fedjob_agent._policy.member_refusal import read_refusal, refusal_basis
 from fedjob_agent._policy.placement import pods_for
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.requests import REPLAYED, column_keys, covering_project
-from fedjob_agent._trust import KeyTrust
+from fedjob_agent._state.trust import KeyTrust
 from fedjob_client._policy.admission import check_epochs, check_steps, permitted
 from fedjob_client._policy.job_columns import visible_columns
 from fedjob_client._policy.job_policy import check_takes_code, under_mandate

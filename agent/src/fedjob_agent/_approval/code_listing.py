@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from fedjob_agent._approval.records import JobRecord, JobStore
-from fedjob_agent._screen import Section, literal
+from fedjob_agent._dialog.screen import Section, literal
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.job_scope import JobScope
 

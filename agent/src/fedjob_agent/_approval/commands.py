@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from cyclopts import App, Parameter
 
 from fedjob_agent._approval.standing_limits import MEANING, read_limits
-from fedjob_agent._options import FolderOptions
-from fedjob_agent._terminal import require_consent, say
+from fedjob_agent._dialog.options import FolderOptions
+from fedjob_agent._dialog.terminal import require_consent, say
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._runtime.system import escape_unencodable_output
@@ -146,7 +146,7 @@ def _is_interactive() -> bool:
 def _reviewing(options: FolderOptions) -> Iterator["Review"]:
     """Open the site's jobs, and turn an error into a message and the end of the program."""
     from fedjob_agent._approval.review import Review
-    from fedjob_agent._outage import outage_warning
+    from fedjob_agent._state.outage import outage_warning
 
     escape_unencodable_output()
     try:

@@ -7,8 +7,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from fedjob_agent._dialog.screen import literal
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
-from fedjob_agent._screen import literal
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.job_columns import column_filter, fixed_columns, named_columns
 from fedjob_client._policy.mandate import Mandate

@@ -9,7 +9,7 @@ from typing import Final
 
 from fedjob_agent._approval.listed import stored_analysis
 from fedjob_agent._approval.records import JobStore
-from fedjob_agent._screen import Section, literal
+from fedjob_agent._dialog.screen import Section, literal
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError

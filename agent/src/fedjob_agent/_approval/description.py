@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_agent._approval.computation import computation_lines
+from fedjob_agent._dialog.screen import Section, literal, section
 from fedjob_agent._member.sends import announced_facts
-from fedjob_agent._screen import Section, literal, section
 from fedjob_client._policy.mandate import Mandate, differences
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client._policy.policy import Allowance, SitePolicy

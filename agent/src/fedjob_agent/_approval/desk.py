@@ -14,12 +14,12 @@ from pathlib import Path
 from fedjob_agent._approval.assessment import Assessment, assess, final_verdict, subject_of
 from fedjob_agent._approval.records import Approval, FirstStart, JobRecord, JobStore
 from fedjob_agent._approval.standing import StandingStore
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._hub.results import has_any_result, has_results
 from fedjob_agent._projects.cohorts import has_to_wait
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.requests import use_request
-from fedjob_agent._results import has_any_result, has_results
-from fedjob_agent._trust import KeyTrust
+from fedjob_agent._state.folder import AgentFolder
+from fedjob_agent._state.trust import KeyTrust
 from fedjob_client._policy.mandate import Mandate, state_name
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError

@@ -6,9 +6,9 @@ from typing import Any
 from fedjob_agent._approval.assessment import AWAITS_HUB, assess
 from fedjob_agent._approval.comparison import kept_comparison
 from fedjob_agent._approval.records import JobRecord, JobStore
-from fedjob_agent._members import LOG_FILE
+from fedjob_agent._hub.results import has_results
+from fedjob_agent._member.processes import LOG_FILE
 from fedjob_agent._policy.member_wait import read_wait
-from fedjob_agent._results import has_results
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import DataError, RefusedError

@@ -5,7 +5,7 @@ This module reads the project's cohort, and so imports NumPy.
 
 from collections.abc import Iterator
 
-from fedjob_agent._screen import literal
+from fedjob_agent._dialog.screen import literal
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate

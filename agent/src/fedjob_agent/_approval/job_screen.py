@@ -19,9 +19,9 @@ from fedjob_agent._approval.rosters import other_rosters
 from fedjob_agent._approval.standing import PREFIX
 from fedjob_agent._approval.summary import summary_lines
 from fedjob_agent._approval.trial import findings
+from fedjob_agent._dialog.screen import Screen, Section, literal, section
 from fedjob_agent._policy.listed import TRUST_WARNING
-from fedjob_agent._screen import Screen, Section, literal, section
-from fedjob_agent._sent_outputs import outputs_of_job
+from fedjob_agent._state.sent_outputs import outputs_of_job
 from fedjob_client._policy.audit import ROW_COUNT
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob_agent._trust import KeyTrust
+from fedjob_agent._state.trust import KeyTrust
 from fedjob_client._policy.policy import Allowance, Required, SecureRule
 from fedjob_client._policy.refusal import refuse
 from fedjob_client.errors import RefusedError

@@ -13,8 +13,8 @@ from typing import Final, Self
 
 from pydantic import AwareDatetime, Field, ValidationError
 
-from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
 from fedjob_agent._policy.data_files import file_version
+from fedjob_agent._state.folder import FORMAT, AgentFolder, read_record, write_record
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.mandate import STATE_PREFIX, Mandate
 from fedjob_client.errors import RefusedError, SettingsError

@@ -35,12 +35,12 @@ from fedjob_agent._approval.waiting_analyses import (
     waiting_lines,
     with_waiting,
 )
-from fedjob_agent._folder import AgentFolder, reporting_write_errors
-from fedjob_agent._person import checked_reason, user_name, whole_digest
+from fedjob_agent._dialog.person import checked_reason, user_name, whole_digest
+from fedjob_agent._dialog.screen import Screen, section, section_lines
 from fedjob_agent._policy.member_refusal import remove_refusal
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.review import ProjectReview, lists_new_analyses
-from fedjob_agent._screen import Screen, section, section_lines
+from fedjob_agent._state.folder import AgentFolder, reporting_write_errors
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError

@@ -18,9 +18,9 @@ from typing import Final, Self
 from pydantic import AwareDatetime, Field
 
 from fedjob_agent._approval.records import Approval, Confinement, JobRecord, JobStore, Scope, confinement_of
-from fedjob_agent._folder import FORMAT, AgentFolder, read_record, reporting_write_errors, write_record
+from fedjob_agent._hub.results import received_model
 from fedjob_agent._member.task_history import shown_models
-from fedjob_agent._results import received_model
+from fedjob_agent._state.folder import FORMAT, AgentFolder, read_record, reporting_write_errors, write_record
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.job_scope import JobScope

@@ -20,9 +20,9 @@ from fedjob_agent._approval.standing import (
     terms_of,
 )
 from fedjob_agent._approval.standing_limits import Limits
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._person import user_name
-from fedjob_agent._screen import Section, literal, section
+from fedjob_agent._dialog.person import user_name
+from fedjob_agent._dialog.screen import Section, literal, section
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError

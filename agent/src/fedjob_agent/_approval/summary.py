@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from fedjob_agent._approval.computation import purpose_and_columns
 from fedjob_agent._approval.description import runs_foreign_code, warnings_of
 from fedjob_agent._approval.records import JobRecord
-from fedjob_agent._screen import literal
+from fedjob_agent._dialog.screen import literal
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._privacy.settings import secure_aggregation

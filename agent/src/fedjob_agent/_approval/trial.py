@@ -10,8 +10,8 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._offer.warnings import in_policy_terms
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._files.folders import has_own_code
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, under_mandate

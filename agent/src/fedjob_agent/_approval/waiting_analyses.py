@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from fedjob_agent._approval.assessment import assess
 from fedjob_agent._approval.description import warnings_of
 from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._dialog.screen import Screen, Section, literal
 from fedjob_agent._projects.analysis_lines import analysis_lines
-from fedjob_agent._screen import Screen, Section, literal
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.analyses import Analysis, analysis_in

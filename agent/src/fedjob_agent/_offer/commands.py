@@ -10,8 +10,8 @@ from typing import Annotated, Literal, TypeAlias
 
 from cyclopts import App, Parameter
 
-from fedjob_agent._options import FolderOptions, check_source
-from fedjob_agent._terminal import require_consent, say
+from fedjob_agent._dialog.options import FolderOptions, check_source
+from fedjob_agent._dialog.terminal import require_consent, say
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.connection_strings import without_password
 from fedjob_protocol._runtime.system import escape_unencodable_output

@@ -12,7 +12,6 @@ from os.path import expanduser
 from pathlib import Path, PurePath
 from typing import Any, Final
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._offer.catalogue import is_data_name, stated_offer
 from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change
 from fedjob_agent._offer.consent import described
@@ -21,6 +20,7 @@ from fedjob_agent._offer.profiles import NPZ, FileProfile, read_profiles
 from fedjob_agent._offer.warnings import description, in_policy_terms
 from fedjob_agent._offer.yaml_text import Document, is_offer, rewritten
 from fedjob_agent._policy.policy_file import check_record_rules, edited_policy, parse_policy
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._datasets.database_urls import source_problem
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.offers import (

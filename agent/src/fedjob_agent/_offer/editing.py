@@ -15,7 +15,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change, read_removal
 from fedjob_agent._offer.draft import Draft, absolute, check_data_names, checked, with_data
 from fedjob_agent._offer.profiles import FileProfile, read_profiles
@@ -23,6 +22,7 @@ from fedjob_agent._offer.warnings import DataWarnings, in_policy_terms
 from fedjob_agent._offer.yaml_text import comments, is_offer, rewritten
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.policy_file import read_document
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, DataError, SettingsError

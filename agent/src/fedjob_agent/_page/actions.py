@@ -6,15 +6,15 @@ from typing import Final
 from fedjob_agent._approval.review import Review
 from fedjob_agent._approval.standing import PREFIX
 from fedjob_agent._approval.standing_limits import read_limits
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._forgetting import forget
-from fedjob_agent._key_lists import accept_keys, keys_with_code, needs_plain_sums
+from fedjob_agent._dialog.screen import Screen
+from fedjob_agent._hub.key_lists import accept_keys, keys_with_code, needs_plain_sums
 from fedjob_agent._page.forms import Fields
 from fedjob_agent._page.notifications import send_test
 from fedjob_agent._page.screens import job_screen, project_screen, screen_version
 from fedjob_agent._page.views import job_record
+from fedjob_agent._projects.forgetting import forget
 from fedjob_agent._projects.records import ProjectStore
-from fedjob_agent._screen import Screen
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 

@@ -4,7 +4,7 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_agent._folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._http.loopback import HOST
 from fedjob_protocol.wire import Answer

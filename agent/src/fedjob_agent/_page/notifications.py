@@ -12,14 +12,14 @@ from contextlib import suppress
 from typing import Final
 
 from fedjob_agent._approval.review import Review
-from fedjob_agent._folder import AgentFolder, read_record, write_record
+from fedjob_agent._dialog.screen import literal
+from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._page.delivery_causes import collected_causes
 from fedjob_agent._page.waiting import Pending, pending_decisions
 from fedjob_agent._policy.data_files import file_version
 from fedjob_agent._policy.setting_lines import setting_lines
 from fedjob_agent._projects.cohorts import watched_files
-from fedjob_agent._screen import literal
-from fedjob_agent._status_log import StatusLog
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol.wire import Answer, printable

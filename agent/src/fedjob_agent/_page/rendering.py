@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._outage import outage_warning
 from fedjob_agent._page.forms import Fields, Outcome
+from fedjob_agent._state.folder import AgentFolder
+from fedjob_agent._state.outage import outage_warning
 from fedjob_protocol.wire import printable_lines
 
 if TYPE_CHECKING:

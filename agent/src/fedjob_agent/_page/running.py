@@ -7,11 +7,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._dialog.terminal import say
 from fedjob_agent._page.address import PageAddress, read_address, write_address
 from fedjob_agent._page.notifications import notify_until
 from fedjob_agent._page.server import StewardServer
-from fedjob_agent._terminal import say
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._http.loopback import HOST
 

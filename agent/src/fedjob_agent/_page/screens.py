@@ -15,10 +15,10 @@ from pydantic import TypeAdapter
 
 from fedjob_agent._approval.records import JobRecord
 from fedjob_agent._approval.review import Review
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._dialog.screen import Screen
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.review import lists_new_analyses
-from fedjob_agent._screen import Screen
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.system import UTF8_STREAMS
 

@@ -18,11 +18,11 @@ from urllib.parse import parse_qsl, urlencode
 
 from typing_extensions import override
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._page.actions import ACTIONS
 from fedjob_agent._page.forms import Fields, Outcome
 from fedjob_agent._page.rendering import render
 from fedjob_agent._page.views import VIEWS, result_file
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._http.loopback import LoopbackServer, TokenHandler
 

@@ -7,16 +7,16 @@ from typing import Any, Final, TypeAlias
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._approval.review import Review
 from fedjob_agent._approval.standing_limits import DEFAULT_RUNS, MAX_RUNS, MEANING
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._key_lists import key_warnings, needs_plain_sums, newest_keys
-from fedjob_agent._members import LOG_FILE
+from fedjob_agent._hub.key_lists import key_warnings, needs_plain_sums, newest_keys
+from fedjob_agent._hub.results import RESULTS
+from fedjob_agent._member.processes import LOG_FILE
 from fedjob_agent._page.forms import Fields
 from fedjob_agent._page.history import events, messages_of
 from fedjob_agent._page.notifications import RECIPIENTS_FILE, recipients
 from fedjob_agent._page.screens import job_screen, project_screen, screen_version
 from fedjob_agent._page.waiting import pending_decisions
 from fedjob_agent._projects.records import ProjectStore
-from fedjob_agent._results import RESULTS
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.audit import AuditReader
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote

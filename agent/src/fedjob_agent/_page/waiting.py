@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from fedjob_agent._approval.assessment import UNLISTED
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.records import ProjectStore
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_protocol._federation.jobs import JobState, Verdict
 
 

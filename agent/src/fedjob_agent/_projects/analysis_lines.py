@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from fedjob_agent._screen import literal
+from fedjob_agent._dialog.screen import literal
 from fedjob_protocol._federation.analyses import Analysis, ListedAnalysis
 from fedjob_protocol._federation.projects import Project
 

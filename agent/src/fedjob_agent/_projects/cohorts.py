@@ -9,8 +9,8 @@ from pathlib import Path
 
 from filelock import FileLock
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.records import RECORD_FILE
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy import project_history
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError

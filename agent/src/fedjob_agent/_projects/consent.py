@@ -6,8 +6,8 @@ that they cannot pass for ours. No file is read.
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from fedjob_agent._dialog.screen import Section, literal, section
 from fedjob_agent._projects.analysis_lines import entry_lines, list_changes
-from fedjob_agent._screen import Section, literal, section
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.mandate import differences
 from fedjob_client._policy.policy import SitePolicy

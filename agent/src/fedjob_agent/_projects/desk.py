@@ -10,13 +10,13 @@ from collections.abc import Sequence
 
 from pydantic import ValidationError
 
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._projects.cohorts import audit_removals
 from fedjob_agent._projects.ending import enforce_end
 from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_agent._projects.verdicts import decision_on
 from fedjob_agent._projects.warnings import other_sites_with_overlap, project_warnings
-from fedjob_agent._status_log import StatusLog
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.routes import __version__

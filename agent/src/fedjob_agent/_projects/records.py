@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pydantic import AwareDatetime
 
-from fedjob_agent._folder import FORMAT, AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import FORMAT, AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.projects import Project, ProjectDecision, ProjectNotice
 from fedjob_protocol.wire import Answer, Sha256Digest

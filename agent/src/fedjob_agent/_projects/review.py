@@ -10,8 +10,8 @@ from typing import Any
 
 from filelock import Timeout
 
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._person import checked_reason, user_name, whole_digest
+from fedjob_agent._dialog.person import checked_reason, user_name, whole_digest
+from fedjob_agent._dialog.screen import Screen, Section, literal, section, section_lines
 from fedjob_agent._projects import cohorts
 from fedjob_agent._projects.consent import changes, described, pause_lines
 from fedjob_agent._projects.ending import enforce_end
@@ -24,7 +24,7 @@ from fedjob_agent._projects.records import (
 )
 from fedjob_agent._projects.verdicts import decision_on, obstacle_to_approval
 from fedjob_agent._projects.warnings import project_warnings
-from fedjob_agent._screen import Screen, Section, literal, section, section_lines
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, RefusedError, SettingsError

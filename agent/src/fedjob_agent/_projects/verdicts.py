@@ -7,10 +7,10 @@ Researchers read the messages, so these have neither counts nor paths.
 from collections.abc import Iterator
 from datetime import datetime
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.cohorts import cohort_version, pause_of
 from fedjob_agent._projects.records import ProjectRecord
 from fedjob_agent._projects.warnings import allows_overlap, ignores_held_out
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError

@@ -17,12 +17,12 @@ from cyclopts import App, Parameter
 from cyclopts.types import Directory, ExistingFile
 from filelock import FileLock, Timeout
 
-from fedjob_agent import _commands as agent_commands
 from fedjob_agent._approval import commands as approval_commands
-from fedjob_agent._help import WITHOUT_COMMAND, group_by_task
+from fedjob_agent._commands.help import WITHOUT_COMMAND, group_by_task
+from fedjob_agent._commands.site_commands import federation as agent_commands
+from fedjob_agent._dialog.options import named_path
 from fedjob_agent._member.mandated import with_mandate
 from fedjob_agent._offer import commands as offer_commands
-from fedjob_agent._options import named_path
 from fedjob_agent._policy.algorithms import with_algorithms
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.manifest import UnlistedError, decisions
@@ -296,7 +296,7 @@ group_by_task(main)
 
 def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:
     """Return the policy of the options; without any, that of the folder's agent, if it has one."""
-    from fedjob_agent._folder import AgentFolder  # noqa: PLC0415 - not needed to start
+    from fedjob_agent._state.folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
     state = where.state_dir or state_folder(os.environ, where.port)
     has_no_options = options == SiteOptions()

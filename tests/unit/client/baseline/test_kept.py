@@ -9,8 +9,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from fedjob_agent._commands import compare
-from fedjob_agent._options import FolderOptions
+from fedjob_agent._commands.site_commands import compare
+from fedjob_agent._dialog.options import FolderOptions
 from fedjob_client._baseline.kept import COMPARISONS, find
 from fedjob_client._baseline.page import as_html
 from fedjob_client._baseline.reading import Comparison

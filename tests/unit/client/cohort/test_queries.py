@@ -10,13 +10,13 @@ import pytest
 import yaml
 
 import fedjob
+from fedjob_agent._dialog.options import named_path
 from fedjob_agent._offer import catalogue
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.changes import read_change
 from fedjob_agent._offer.commands import _named_paths
 from fedjob_agent._offer.draft import absolute, draft_policy
 from fedjob_agent._offer.snapshot import take_snapshot
-from fedjob_agent._options import named_path
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
 from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError

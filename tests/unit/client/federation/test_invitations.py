@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from fedjob_agent._invitation import read_invitation
+from fedjob_agent._joining.invitation import read_invitation
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._federation.site_api import Invitation

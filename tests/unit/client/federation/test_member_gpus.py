@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedjob_agent import _members as members
+from fedjob_agent._member import processes as members
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_protocol._runtime import gpu_driver
 from tests.support.waiting import async_wait_until

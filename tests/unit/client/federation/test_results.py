@@ -5,7 +5,7 @@ import hashlib
 
 import pytest
 
-from fedjob_agent import _results as results
+from fedjob_agent._hub import results
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.site_api import JobNotice
 from tests.support.browser import browser_tab

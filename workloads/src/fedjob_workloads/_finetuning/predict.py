@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from typing_extensions import override
 
-from fedjob_agent._workload import Predictions, ReceivedModel, WorkloadPredict
+from fedjob_agent._models.workload import Predictions, ReceivedModel, WorkloadPredict
 from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._policy.admission import permitted_model
 from fedjob_client._policy.examples import TEXT_COLUMNS

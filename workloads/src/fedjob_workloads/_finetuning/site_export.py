@@ -10,9 +10,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import ClassVar, Final
 
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._received import Received, received_by_site
-from fedjob_agent._workload import ModelWriter, WorkloadSiteExport
+from fedjob_agent._models.received import Received, received_by_site
+from fedjob_agent._models.workload import ModelWriter, WorkloadSiteExport
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client.errors import SettingsError

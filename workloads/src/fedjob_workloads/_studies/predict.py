@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_agent._workload import WorkloadPredict
+from fedjob_agent._models.workload import WorkloadPredict
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs

@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import ClassVar, Final
 
-from fedjob_agent._export import check_target_file
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._received import received_by_agent
-from fedjob_agent._workload import ModelWriter, WorkloadSiteExport
+from fedjob_agent._models.export import check_target_file
+from fedjob_agent._models.received import received_by_agent
+from fedjob_agent._models.workload import ModelWriter, WorkloadSiteExport
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._datasets.downloads import local_data, local_table
 from fedjob_client._policy.policy import query_of
 from fedjob_client._training.model_files import read_model_file

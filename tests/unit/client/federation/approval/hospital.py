@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.review import Review
-from fedjob_agent._folder import AgentFolder, Enrolment, write_record
+from fedjob_agent._state.folder import AgentFolder, Enrolment, write_record
 from fedjob_client._secure.job import site_identity
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.keys import HubIdentity, KeyList, SiteKey

@@ -10,7 +10,7 @@ import pytest
 
 from fedjob_agent._approval.description import described
 from fedjob_agent._approval.desk import Desk
-from fedjob_agent._jobs import SiteJobs
+from fedjob_agent._running.jobs import SiteJobs
 from fedjob_client._command import main
 from fedjob_protocol._policy.workload import policy_of
 from tests.unit.client.federation.approval.hospital import (
@@ -253,7 +253,7 @@ def test_new_names_and_dates_do_not_pass_off_another_analysis_as_the_shown_one(s
 
 @pytest.mark.slow
 def test_many_jobs_do_not_make_a_site_forget_what_was_read_or_rejected(site, monkeypatch):
-    monkeypatch.setattr("fedjob_agent._jobs.MAX_JOBS", 1)
+    monkeypatch.setattr("fedjob_agent._running.jobs.MAX_JOBS", 1)
     for uid in ("read", "rejected"):
         site.announce(an_analysis(job_uid=uid))
     site.review.show("read")

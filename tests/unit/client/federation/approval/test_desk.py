@@ -5,9 +5,9 @@ import json
 import pytest
 
 from fedjob_agent._approval.desk import Desk
-from fedjob_agent._jobs import SiteJobs
-from fedjob_agent._key_lists import INVITED_FILE, keep_invited
-from fedjob_agent._members import MANDATE_FILE
+from fedjob_agent._hub.key_lists import INVITED_FILE, keep_invited
+from fedjob_agent._member.processes import MANDATE_FILE
+from fedjob_agent._running.jobs import SiteJobs
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import state_name

@@ -8,10 +8,10 @@ import pytest
 
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.records import RECORD_FILE
-from fedjob_agent._jobs import SiteJobs
-from fedjob_agent._migration import migrate
-from fedjob_agent._received import received_by_agent
-from fedjob_agent._results import RECEIPT, fetch_results
+from fedjob_agent._hub.results import RECEIPT, fetch_results
+from fedjob_agent._models.received import received_by_agent
+from fedjob_agent._running.jobs import SiteJobs
+from fedjob_agent._running.migration import migrate
 from fedjob_client._policy.mandate import state_name
 from fedjob_client.errors import RefusedError
 from fedjob_workloads._tables.strict.studies import FILE as HISTORY_FILE

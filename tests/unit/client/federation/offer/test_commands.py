@@ -7,11 +7,11 @@ import shlex
 import numpy as np
 import pytest
 
-from fedjob_agent._folder import AgentFolder, Enrolment, write_record
 from fedjob_agent._offer.changes import changed, read_change
 from fedjob_agent._offer.commands import add_commands
 from fedjob_agent._offer.yaml_text import comments, rewritten
 from fedjob_agent._policy.policy_file import parse_policy
+from fedjob_agent._state.folder import AgentFolder, Enrolment, write_record
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_protocol._runtime.options import program
 from tests.unit.client.federation.offer.test_draft import AT, OFFER, Drafted

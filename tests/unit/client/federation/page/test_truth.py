@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_agent._outage import note_contact
+from fedjob_agent._state.outage import note_contact
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_protocol._user_code.archive import digest_of, pack
 from tests.support.browser import browser_tab

@@ -4,10 +4,10 @@ from datetime import date
 from itertools import count
 
 from fedjob_agent._approval.desk import Desk
-from fedjob_agent._jobs import SiteJobs
+from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._projects.cohorts import has_rows
 from fedjob_agent._projects.desk import ProjectDesk, delete_ended
-from fedjob_agent._status_log import StatusLog
+from fedjob_agent._running.jobs import SiteJobs
 from fedjob_protocol._federation.projects import Project, ProjectNotice
 from fedjob_protocol._federation.requests import Request, SignedRequest, request_subject
 from fedjob_protocol._privacy.identities import IdentityKey

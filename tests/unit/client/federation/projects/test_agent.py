@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from fedjob_agent import _loop as loop
 from fedjob_agent._approval import assessment
-from fedjob_agent._members import Members
+from fedjob_agent._hub.transport import HubError
+from fedjob_agent._member.processes import Members
 from fedjob_agent._projects import ending
-from fedjob_agent._transport import HubError
+from fedjob_agent._running import loop
 from fedjob_protocol._federation.site_api import Notice
 from tests.support.waiting import async_wait_until
 from tests.unit.client.federation.projects.site import NAME

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from fedjob_agent._approval.desk import Desk
-from fedjob_agent._forgetting import forget
-from fedjob_agent._jobs import SiteJobs
+from fedjob_agent._projects.forgetting import forget
+from fedjob_agent._running.jobs import SiteJobs
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import state_name
 from fedjob_client.errors import SettingsError

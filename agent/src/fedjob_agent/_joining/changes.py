@@ -7,14 +7,14 @@ they tell the hub, and can be repeated after a crash.
 import asyncio
 from contextlib import suppress
 
-from fedjob_agent._folder import AgentFolder, read_record
-from fedjob_agent._key_lists import fetch_keys
-from fedjob_agent._link import DismissedError, check_membership, open_link
-from fedjob_agent._members import MANDATE_FILE
-from fedjob_agent._own_key import OwnKey
+from fedjob_agent._hub.key_lists import fetch_keys
+from fedjob_agent._hub.link import DismissedError, check_membership, open_link
+from fedjob_agent._hub.status_log import StatusLog
+from fedjob_agent._hub.transport import HubError
+from fedjob_agent._member.processes import MANDATE_FILE
 from fedjob_agent._projects.desk import delete_ended
-from fedjob_agent._status_log import StatusLog
-from fedjob_agent._transport import HubError
+from fedjob_agent._state.folder import AgentFolder, read_record
+from fedjob_agent._state.own_key import OwnKey
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes

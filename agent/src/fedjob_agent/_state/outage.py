@@ -5,7 +5,7 @@ from typing import Final
 
 from pydantic import AwareDatetime
 
-from fedjob_agent._folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import Answer

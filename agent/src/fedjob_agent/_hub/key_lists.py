@@ -11,12 +11,12 @@ import logging
 from contextlib import suppress
 from typing import Final
 
-from fedjob_agent._folder import AgentFolder, read_record, write_record
-from fedjob_agent._link import HubLink, check_membership, open_link
-from fedjob_agent._own_key import OwnKey
-from fedjob_agent._terminal import require_consent, say
-from fedjob_agent._transport import HubError, parsed
-from fedjob_agent._trust import KeyRecord, differences
+from fedjob_agent._dialog.terminal import require_consent, say
+from fedjob_agent._hub.link import HubLink, check_membership, open_link
+from fedjob_agent._hub.transport import HubError, parsed
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.own_key import OwnKey
+from fedjob_agent._state.trust import KeyRecord, differences
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.keys import KeyList

@@ -14,9 +14,7 @@ from typing import Final, NamedTuple
 import aiohttp
 from pydantic import BaseModel
 
-from fedjob_agent._folder import AgentFolder, Enrolment, write_record
-from fedjob_agent._own_key import OwnKey
-from fedjob_agent._transport import (
+from fedjob_agent._hub.transport import (
     MAX_ANSWER_BYTES,
     HubError,
     Route,
@@ -25,6 +23,8 @@ from fedjob_agent._transport import (
     request,
     route_of,
 )
+from fedjob_agent._state.folder import AgentFolder, Enrolment, write_record
+from fedjob_agent._state.own_key import OwnKey
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation import routes

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from fedjob_agent._folder import AgentFolder, read_record, write_record
-from fedjob_agent._terminal import require_consent, say
+from fedjob_agent._dialog.terminal import require_consent, say
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import Answer
 

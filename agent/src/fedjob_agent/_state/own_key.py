@@ -10,7 +10,7 @@ import re
 import secrets
 from pathlib import Path
 
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy.identities import IdentityKey
 from fedjob_protocol._storage.durable import write_durably

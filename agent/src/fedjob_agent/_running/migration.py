@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 
 from fedjob_agent._approval.records import JobRecord, JobStore
-from fedjob_agent._folder import FORMAT, AgentFolder
-from fedjob_agent._results import has_any_result
+from fedjob_agent._hub.results import has_any_result
+from fedjob_agent._state.folder import FORMAT, AgentFolder
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._statistics.screening import is_screened

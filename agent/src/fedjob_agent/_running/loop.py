@@ -23,21 +23,21 @@ from typing import Final
 
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.standing import StandingStore
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._jobs import ENDED, JobsReview, SiteJobs, close_jobs
-from fedjob_agent._key_lists import ALARM, fetch_keys, keep_invited
-from fedjob_agent._link import DismissedError, HubLink, open_link
-from fedjob_agent._members import Members
+from fedjob_agent._hub.key_lists import ALARM, fetch_keys, keep_invited
+from fedjob_agent._hub.link import DismissedError, HubLink, open_link
+from fedjob_agent._hub.results import fetch_results
+from fedjob_agent._hub.status_log import StatusLog
+from fedjob_agent._hub.transport import HubError, parsed
+from fedjob_agent._member.processes import Members
 from fedjob_agent._offer.snapshot import OfferSnapshot, data_versions, take_snapshot
-from fedjob_agent._outage import note_contact
 from fedjob_agent._pods.kubernetes.sweeper import Sweeper
 from fedjob_agent._policy.data_files import file_version
 from fedjob_agent._policy.policy_file import absent_paths
 from fedjob_agent._projects.cohorts import watched_files
 from fedjob_agent._projects.desk import ProjectDesk, delete_ended
-from fedjob_agent._results import fetch_results
-from fedjob_agent._status_log import StatusLog
-from fedjob_agent._transport import HubError, parsed
+from fedjob_agent._running.jobs import ENDED, JobsReview, SiteJobs, close_jobs
+from fedjob_agent._state.folder import AgentFolder
+from fedjob_agent._state.outage import note_contact
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode, backoff_seconds, shortened

@@ -16,21 +16,21 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_agent._awaited_consent import Ask
-from fedjob_agent._folder import AgentFolder, Enrolment, read_record, write_record
-from fedjob_agent._invitation import fingerprint, read_invitation
-from fedjob_agent._key_lists import fetch_keys
-from fedjob_agent._link import NOT_ACCEPTED, check_membership, greet, log_in, open_link
-from fedjob_agent._loop import publish_offer
+from fedjob_agent._dialog.options import AgentOptions, DraftOptions
+from fedjob_agent._dialog.terminal import say
+from fedjob_agent._hub.key_lists import fetch_keys
+from fedjob_agent._hub.link import NOT_ACCEPTED, check_membership, greet, log_in, open_link
+from fedjob_agent._hub.transport import HubError, open_session, request, route_of
+from fedjob_agent._joining.awaited_consent import Ask
+from fedjob_agent._joining.invitation import fingerprint, read_invitation
+from fedjob_agent._joining.policy_options import check_options, drafted
 from fedjob_agent._offer.draft import consent_lines
 from fedjob_agent._offer.snapshot import OfferSnapshot, take_snapshot
-from fedjob_agent._options import AgentOptions, DraftOptions
-from fedjob_agent._own_key import OwnKey, identity_of, new_secret
 from fedjob_agent._policy.policy_file import read_site
-from fedjob_agent._policy_options import check_options, drafted
-from fedjob_agent._terminal import say
-from fedjob_agent._transport import HubError, open_session, request, route_of
-from fedjob_agent._trust import KeyRecord
+from fedjob_agent._running.loop import publish_offer
+from fedjob_agent._state.folder import AgentFolder, Enrolment, read_record, write_record
+from fedjob_agent._state.own_key import OwnKey, identity_of, new_secret
+from fedjob_agent._state.trust import KeyRecord
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation import routes

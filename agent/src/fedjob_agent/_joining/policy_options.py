@@ -10,10 +10,10 @@ from os.path import expanduser
 from pathlib import Path
 from typing import Any
 
+from fedjob_agent._dialog.options import DraftOptions, named_path
 from fedjob_agent._offer.changes import changed, read_change
 from fedjob_agent._offer.draft import Draft, absolute, draft_policy
 from fedjob_agent._offer.yaml_text import flow, is_offer
-from fedjob_agent._options import DraftOptions, named_path
 from fedjob_agent._policy.policy_file import edited_policy, parse_policy
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.policy import SitePolicy

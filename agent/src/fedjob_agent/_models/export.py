@@ -6,9 +6,9 @@ runs.
 
 from pathlib import Path
 
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._received import Received, received_by_site
-from fedjob_agent._workload import ModelWriter, site_formats
+from fedjob_agent._models.received import Received, received_by_site
+from fedjob_agent._models.workload import ModelWriter, site_formats
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._storage.durable import write_durably
 

@@ -15,9 +15,9 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
-from fedjob_agent._options import AgentOptions, DraftOptions, FolderOptions
+from fedjob_agent._dialog.options import AgentOptions, DraftOptions, FolderOptions
+from fedjob_agent._dialog.terminal import require_consent, say
 from fedjob_agent._service import EXIT_DISMISSED
-from fedjob_agent._terminal import require_consent, say
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._runtime.process import log_to_stderr
 from fedjob_protocol._runtime.system import escape_unencodable_output
@@ -62,11 +62,11 @@ def join(
     """
     from filelock import Timeout
 
-    from fedjob_agent._awaited_consent import awaiting_consent
-    from fedjob_agent._joining import join_federation
-    from fedjob_agent._loop import run_agent
-    from fedjob_agent._migration import migrate
+    from fedjob_agent._joining.awaited_consent import awaiting_consent
+    from fedjob_agent._joining.join import join_federation
     from fedjob_agent._page.running import serving_steward
+    from fedjob_agent._running.loop import run_agent
+    from fedjob_agent._running.migration import migrate
 
     def ask_here(_terms: Sequence[str], question: str) -> None:
         require_consent(question, "--yes", is_given=yes)
@@ -95,7 +95,7 @@ def consent(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions
         yes: Give consent without being asked.
         where: The site's folder.
     """
-    from fedjob_agent._awaited_consent import give_consent
+    from fedjob_agent._joining.awaited_consent import give_consent
 
     with _reporting():
         give_consent(where.find(), is_given=yes)
@@ -120,7 +120,7 @@ def keys(
         output: Output format.
         where: The site's folder.
     """
-    from fedjob_agent._key_lists import newest_keys, show_keys
+    from fedjob_agent._hub.key_lists import newest_keys, show_keys
 
     with _reporting():
         folder = where.open()
@@ -147,7 +147,7 @@ def confirm(
         without_secure_aggregation: With fewer than three sites: agree to jobs without secure aggregation.
         where: The site's folder.
     """
-    from fedjob_agent._key_lists import confirm_keys
+    from fedjob_agent._hub.key_lists import confirm_keys
 
     with _reporting():
         confirm_keys(where.open(), "".join(fingerprint).strip(), agrees_to_plain_sums=without_secure_aggregation)
@@ -167,7 +167,7 @@ def forget(
         patient: The patient's id, or several COLUMN=VALUE that fit only this patient.
         where: The site's folder.
     """
-    from fedjob_agent import _forgetting as forgetting
+    from fedjob_agent._projects import forgetting
 
     with _reporting():
         say(*forgetting.forget(where.open(), data, patient))
@@ -185,7 +185,7 @@ def predict(
         alone: Use the model that this site has trained alone.
         where: The site's folder.
     """
-    from fedjob_agent._prediction import predictions
+    from fedjob_agent._models.prediction import predictions
     from fedjob_protocol._storage.prediction_table import write_csv
 
     with _reporting():
@@ -219,7 +219,7 @@ def export(
         force: Replace an existing file.
         where: The site's folder.
     """
-    from fedjob_agent._export import export_model
+    from fedjob_agent._models.export import export_model
 
     with _reporting():
         say(*export_model(where.find(), job, file, kind=kind, is_alone=alone, force=force))
@@ -241,7 +241,7 @@ def compare(
         output: Output format; html draws the curves.
         where: The site's folder.
     """
-    from fedjob_agent._comparison import comparison_of
+    from fedjob_agent._models.comparison import comparison_of
     from fedjob_client._baseline.page import as_html
     from fedjob_client._baseline.reading import as_lines
 
@@ -261,7 +261,7 @@ def rotate(*, force: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOption
         force: Replace the key even if a paused job or the policy still needs the old one.
         where: The site's folder.
     """
-    from fedjob_agent._changes import rotate_key
+    from fedjob_agent._joining.changes import rotate_key
 
     with _reporting(), (folder := where.open()).locked("command"):
         key = asyncio.run(rotate_key(folder, is_forced=force))
@@ -275,7 +275,7 @@ def leave(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions =
         yes: Do not ask for confirmation.
         where: The site's folder.
     """
-    from fedjob_agent._changes import leave_federation
+    from fedjob_agent._joining.changes import leave_federation
 
     with _reporting(), (folder := where.open()).locked("command"):
         name = folder.hub.federation
@@ -322,7 +322,7 @@ def _owner(file: Path) -> str:
 @contextmanager
 def _reporting(level: str = "INFO") -> Iterator[None]:
     """End the program with one line for an expected error."""
-    from fedjob_agent._link import DismissedError
+    from fedjob_agent._hub.link import DismissedError
 
     log_to_stderr(level)
     escape_unencodable_output()

@@ -24,7 +24,7 @@ from fedjob_protocol._storage.object_urls import is_object_url
 from fedjob_protocol.config import Device
 
 if TYPE_CHECKING:
-    from fedjob_agent._folder import AgentFolder
+    from fedjob_agent._state.folder import AgentFolder
 
 
 @Parameter(name="*")
@@ -38,7 +38,7 @@ class FolderOptions:
 
     def find(self) -> "AgentFolder":
         """Return the folder, whether or not its site has joined."""
-        from fedjob_agent._folder import AgentFolder  # noqa: PLC0415 - not needed to start
+        from fedjob_agent._state.folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
         path: Path | None = self.state_dir or state_folder(os.environ, MEMBER_PORT)
         if path is None:

@@ -22,15 +22,15 @@ from typing import Final
 from fedjob_agent._approval.assessment import AWAITS_HUB
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.records import DECISION_FILE, JobStore
-from fedjob_agent._folder import AgentFolder, read_record, write_record
-from fedjob_agent._members import LOG_FILE, MANDATE_FILE, Launch
-from fedjob_agent._own_key import OwnKey
+from fedjob_agent._hub.status_log import StatusLog
+from fedjob_agent._hub.transport import route_of
+from fedjob_agent._member.processes import LOG_FILE, MANDATE_FILE, Launch
 from fedjob_agent._policy.data_files import file_version
 from fedjob_agent._policy.member_wait import read_wait, store_wait
 from fedjob_agent._projects.cohorts import has_to_wait
-from fedjob_agent._status_log import StatusLog
-from fedjob_agent._transport import route_of
-from fedjob_agent._trust import KeyTrust
+from fedjob_agent._state.folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.own_key import OwnKey
+from fedjob_agent._state.trust import KeyTrust
 from fedjob_client._policy.mandate import ALONE, STATE_PREFIX, UPDATE_FILE, Mandate, state_name
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy

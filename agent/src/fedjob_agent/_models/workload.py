@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Protocol, TypeAlias
 
-from fedjob_agent._folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import DataError, SettingsError

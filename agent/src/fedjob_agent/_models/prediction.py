@@ -9,9 +9,9 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_agent._folder import AgentFolder
-from fedjob_agent._received import Received, ended_job
-from fedjob_agent._workload import Predictions, ReceivedModel, file_content, predict_of
+from fedjob_agent._models.received import Received, ended_job
+from fedjob_agent._models.workload import Predictions, ReceivedModel, file_content, predict_of
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.jobs import JobFile

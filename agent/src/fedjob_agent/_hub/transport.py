@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 import aiohttp
 from pydantic import BaseModel, ValidationError
 
-from fedjob_agent._folder import Enrolment
+from fedjob_agent._state.folder import Enrolment
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.certificate_dates import remedy_for_dates
 from fedjob_client._policy.proxies import Proxy, proxies_for

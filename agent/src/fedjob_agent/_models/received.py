@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_agent._approval.records import JobRecord, JobStore
-from fedjob_agent._folder import AgentFolder, read_record
-from fedjob_agent._workload import predict_of
+from fedjob_agent._models.workload import predict_of
+from fedjob_agent._state.folder import AgentFolder, read_record
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.final_model import FINAL_CONFIG, FINAL_MODEL

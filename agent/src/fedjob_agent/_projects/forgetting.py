@@ -5,8 +5,8 @@ The audit log records that a cohort has changed, but not who the patient is.
 
 from collections.abc import Iterator, Sequence
 
-from fedjob_agent._folder import AgentFolder
 from fedjob_agent._projects.cohorts import audit_removals
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import DataError
 from fedjob_workloads._tables.cohort import changes
 from fedjob_workloads._tables.cohort.orders import Removal

@@ -1,0 +1,1 @@
+"""Use the model of a job that has ended: ``fedjob-client predict``, ``export`` and ``compare``."""
