@@ -1,6 +1,6 @@
 """The reference of a site's audit log, from the model of its lines."""
 
-from fedjob_client._policy.audit import Entry
+from fedjob_agent._state.audit import Entry
 from generator.keys import Keys
 from generator.markdown import page
 

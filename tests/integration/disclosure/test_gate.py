@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 from fedjob_agent._member.auditor import Auditor
-from fedjob_client._policy.audit import AuditReader
+from fedjob_agent._state.audit import AuditReader
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.terms import site_consents
 from fedjob_client._tasks.answering_site import AnsweringSite

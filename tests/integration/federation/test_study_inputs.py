@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from fedjob_agent._policy.early_audit_lines import inferred_outputs
-from fedjob_client._policy.audit import ROW_COUNT, Entry
+from fedjob_agent._state.audit import ROW_COUNT, Entry
+from fedjob_agent._state.early_audit_lines import inferred_outputs
 from tests.support.federations import Consortium, confirm
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from fedjob_agent._policy.policy_file import read_site
-from fedjob_client._policy.audit import Entry
+from fedjob_agent._state.audit import Entry
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.settings import Settings
 from tests.support.cohorts import COLUMNS, write_table

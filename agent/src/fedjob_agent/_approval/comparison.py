@@ -7,9 +7,9 @@ its summary, and ``compare`` the whole.
 from contextlib import suppress
 
 from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._dialog.comparison import Comparison
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._baseline.kept import latest_of
-from fedjob_client._baseline.reading import Comparison
 from fedjob_client.errors import RefusedError
 
 

@@ -241,9 +241,9 @@ def compare(
         output: Output format; html draws the curves.
         where: The site's folder.
     """
+    from fedjob_agent._dialog.comparison import as_lines
+    from fedjob_agent._dialog.comparison_page import as_html
     from fedjob_agent._models.comparison import comparison_of
-    from fedjob_client._baseline.page import as_html
-    from fedjob_client._baseline.reading import as_lines
 
     with _reporting():
         comparison = comparison_of(where.find(), job)

@@ -18,8 +18,7 @@ from pydantic import ValidationError
 from starlette.routing import compile_path
 
 from fedjob_agent._member.auditor import NO_JOB, asked_subject
-from fedjob_client._policy.audit import Proof, TaskKind
-from fedjob_client._policy.outgoing import OTHER, Outgoing, round_task
+from fedjob_client._policy.outgoing import OTHER, Outgoing, Proof, TaskKind, round_task
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason

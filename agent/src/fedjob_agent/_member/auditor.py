@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from fedjob_agent._member.sends import permitted_facts
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
+from fedjob_agent._state.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._policy.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import ProjectMandate

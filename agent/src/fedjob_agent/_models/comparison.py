@@ -6,9 +6,9 @@ The functions raise `ClientError`.
 
 from fedjob_agent._approval.comparison import kept_comparison
 from fedjob_agent._approval.records import JobStore
+from fedjob_agent._dialog.comparison import Comparison
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._baseline.kept import find
-from fedjob_client._baseline.reading import Comparison
 from fedjob_client.errors import SettingsError
 
 

@@ -16,8 +16,8 @@ from fedjob_agent._page.notifications import RECIPIENTS_FILE, recipients
 from fedjob_agent._page.screens import job_screen, project_screen, screen_version
 from fedjob_agent._page.waiting import pending_decisions
 from fedjob_agent._projects.records import ProjectStore
+from fedjob_agent._state.audit import AuditReader
 from fedjob_agent._state.folder import AgentFolder
-from fedjob_client._policy.audit import AuditReader
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.jobs import JobFile

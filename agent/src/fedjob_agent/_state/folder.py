@@ -18,8 +18,9 @@ from filelock import FileLock, Timeout
 from pydantic import BaseModel
 
 from fedjob_agent._policy.policy_file import check_record_rules, read_rules
+from fedjob_agent._state.audit import AuditLog, Entry
 from fedjob_agent._state.trust import KeyRecord, KeyTrust
-from fedjob_client._policy.audit import AuditLog, Entry, TaskKind
+from fedjob_client._policy.outgoing import TaskKind
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote

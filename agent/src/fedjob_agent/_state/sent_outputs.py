@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from pathlib import Path
 
-from fedjob_agent._policy.early_audit_lines import inferred_outputs
-from fedjob_client._policy.audit import AuditReader, Entry
+from fedjob_agent._state.audit import AuditReader, Entry
+from fedjob_agent._state.early_audit_lines import inferred_outputs
 
 
 def outputs_of(entry: Entry) -> list[str]:

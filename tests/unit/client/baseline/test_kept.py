@@ -10,10 +10,10 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from fedjob_agent._commands.site_commands import compare
+from fedjob_agent._dialog.comparison import Comparison
+from fedjob_agent._dialog.comparison_page import as_html
 from fedjob_agent._dialog.options import FolderOptions
 from fedjob_client._baseline.kept import COMPARISONS, find
-from fedjob_client._baseline.page import as_html
-from fedjob_client._baseline.reading import Comparison
 from fedjob_client._training.baseline_files import LoneModels
 from fedjob_client.errors import DataError, GpuFailedError, SettingsError
 from fedjob_protocol._records.local_baseline import Rocs

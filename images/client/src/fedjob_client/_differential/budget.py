@@ -15,7 +15,7 @@ from pathlib import Path
 
 from fedjob_client._differential.errors import BudgetSpentError, LedgerError
 from fedjob_client._differential.ledger import Charge, Ledger, Step, data_ledger, job_ledger
-from fedjob_client._policy.audit import Proof
+from fedjob_client._policy.outgoing import Proof
 from fedjob_client._policy.records import record_demand
 from fedjob_protocol._privacy import accountant
 from fedjob_protocol._privacy.settings import Differential, Spending

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.support import Loop
-from fedjob_client._policy.audit import Proof
+from fedjob_client._policy.outgoing import Proof
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client.trainer import Params, TrainConfig, Update
 from fedjob_protocol._privacy.settings import Differential

@@ -1,4 +1,4 @@
-"""A site's policy, which limits what another organisation's jobs may do with its data, and the site's audit log.
+"""A site's policy, which limits what another organisation's jobs may do with its data.
 
 A server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
 `policy` has the schema of ``site.yaml``, and `admission` holds a job to it. In a federation, `job_policy` narrows the

@@ -5,19 +5,48 @@ Code that sends something passes an `Outgoing` to the client's connection, which
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final, Self
+from typing import Any, Final, Literal, Protocol, Self, TypeAlias
 
-from fedjob_client._policy.audit import Proof, TaskKind
+from pydantic import JsonValue
+
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.config import ClientConfig
 
 _REFUSAL_REASONS: Final = frozenset({Reason.REFUSED_BY_SITE, Reason.PRIVACY_BUDGET_SPENT, Reason.SEAL_BROKEN})
 """The reasons that the log shows as the site's refusal, and not as an error."""
 
+TaskKind: TypeAlias = Literal[
+    "join",
+    "survey",
+    "init",
+    "train",
+    "newton",
+    "analyse",
+    "query",
+    "evaluate",
+    "reveal",
+    "status",
+    "other",
+    "federation",
+    "catalogue",
+    "decision",
+]
+Proof: TypeAlias = dict[str, JsonValue]
+"""The facts that show how a message was protected: the field ``privacy`` of a line."""
+
+
+class Note(Protocol):
+    """Records a task: its kind, round, the rule that refused it, the bytes that were sent, and their protection."""
+
+    def __call__(
+        self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None, /
+    ) -> object:
+        """Write a line."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outgoing:
-    """The sender's part of a line; the fields are those of `fedjob_client._policy.audit.Entry`."""
+    """The sender's part of a line; ``docs/reference/audit-log.md`` explains the fields."""
 
     task: TaskKind
     round: int | None = None

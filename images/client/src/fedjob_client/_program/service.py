@@ -27,9 +27,8 @@ from fedjob_agent._member.refusal_reporter import RefusalReporter
 from fedjob_agent._policy.listed import check_listed
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
-from fedjob_client._policy.audit import Proof, TaskKind
 from fedjob_client._policy.job_policy import mandate_of
-from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._policy.outgoing import Outgoing, Proof, TaskKind
 from fedjob_client._program.hosted import LoadedHost
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._program.pulse import Pulse

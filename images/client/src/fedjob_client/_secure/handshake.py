@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable
 from functools import partial
 
-from fedjob_client._policy.audit import Proof
+from fedjob_client._policy.outgoing import Proof
 from fedjob_client._secure.folder import remedy_for_folder
 from fedjob_client._secure.inputs import Input
 from fedjob_client._secure.job import SecureJob

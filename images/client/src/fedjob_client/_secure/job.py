@@ -12,9 +12,9 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedjob_client._policy.audit import Note
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import UPDATE_FILE, state_name
+from fedjob_client._policy.outgoing import Note
 from fedjob_client._policy.policy import SecureRule, SitePolicy
 from fedjob_client._secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client._secure.group_training import common_part

@@ -15,7 +15,7 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from fedjob_client._policy.audit import Proof
+from fedjob_client._policy.outgoing import Proof
 from fedjob_client._secure.folder import remedy_for_folder
 from fedjob_client._secure.handshake import Handshake
 from fedjob_client._tasks.machine import TrainerFailed

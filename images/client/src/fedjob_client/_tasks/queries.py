@@ -16,8 +16,7 @@ from typing import Final, Protocol, TypeVar
 
 import numpy as np
 
-from fedjob_client._policy.audit import Proof
-from fedjob_client._policy.outgoing import Outgoing
+from fedjob_client._policy.outgoing import Outgoing, Proof
 from fedjob_client._tasks.delivery.interface import now
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError

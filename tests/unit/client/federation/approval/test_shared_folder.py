@@ -10,12 +10,12 @@ import pytest
 
 from fedjob_agent._member.registration import kept_secret
 from fedjob_agent._policy.policy_file import read_site
+from fedjob_agent._state.audit import AuditLog, Entry
 from fedjob_client._differential.budget import Budget, site_epsilon
 from fedjob_client._differential.errors import BudgetSpentError
 from fedjob_client._differential.ledger import Step, data_ledger
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._policy.admission import permitted
-from fedjob_client._policy.audit import AuditLog, Entry
 from fedjob_client._policy.records import DemandingConfig
 from fedjob_client._program.service import load_job
 from fedjob_client._secure.job import site_identity

@@ -13,7 +13,7 @@ from fedjob_agent._approval.standing_limits import Limits
 from fedjob_agent._page.history import events
 from fedjob_agent._page.waiting import pending_decisions
 from fedjob_agent._policy.member_wait import MemberWait, store_wait
-from fedjob_client._policy.audit import AuditReader
+from fedjob_agent._state.audit import AuditReader
 from fedjob_client._policy.pod_settings import PODS_VARIABLE
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._user_code.archive import digest_of

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_agent._page.history import events
-from fedjob_client._policy.audit import ROW_COUNT, Entry
+from fedjob_agent._state.audit import ROW_COUNT, Entry
 
 
 @pytest.mark.parametrize(("columns", "listed"), [(["age", "ill"], {"age", "ill"}), (["age"], {"age", "Ill"})])

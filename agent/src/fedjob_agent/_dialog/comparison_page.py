@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from html import escape
 from typing import Final
 
-from fedjob_client._baseline.reading import MODELS, Comparison, figure_tables
+from fedjob_agent._dialog.comparison import MODELS, Comparison, figure_tables
 
 _HEAD: Final = (
     '<!doctype html><html lang="en"><meta charset="utf-8"><title>Did federating help?</title>'

@@ -1,6 +1,6 @@
 """Read the lines that releases up to 0.4.0 have written to an audit log, which lack the field ``outputs``."""
 
-from fedjob_client._policy.audit import ROW_COUNT, Entry
+from fedjob_agent._state.audit import ROW_COUNT, Entry
 
 
 def inferred_outputs(entry: Entry) -> list[str]:

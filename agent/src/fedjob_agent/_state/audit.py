@@ -10,46 +10,18 @@ import os
 from collections.abc import Collection, Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol, TypeAlias
+from typing import Any, Final
 
-from pydantic import BaseModel, JsonValue, ValidationError
+from pydantic import BaseModel, ValidationError
 
 from fedjob_client._policy.locks import appending_alone
+from fedjob_client._policy.outgoing import Proof, TaskKind
 from fedjob_protocol.wire import Name
 
 ROW_COUNT: Final = "the number of rows in use"
 """The one entry of `Entry.outputs` that no mask hides."""
 
 _log = logging.getLogger(__name__)
-
-
-TaskKind: TypeAlias = Literal[
-    "join",
-    "survey",
-    "init",
-    "train",
-    "newton",
-    "analyse",
-    "query",
-    "evaluate",
-    "reveal",
-    "status",
-    "other",
-    "federation",
-    "catalogue",
-    "decision",
-]
-Proof: TypeAlias = dict[str, JsonValue]
-"""The facts that show how a message was protected; see `Entry.privacy`."""
-
-
-class Note(Protocol):
-    """Records a task: its kind, round, the rule that refused it, the bytes that were sent, and their protection."""
-
-    def __call__(
-        self, task: TaskKind, number: int | None, refused: str | None, sent: int, privacy: Proof | None = None, /
-    ) -> object:
-        """Write a line."""
 
 
 class Entry(BaseModel):
