@@ -22,7 +22,7 @@ REAL_JOBS := $(patsubst %,'$(CELL)[%]',Study-member-masked-undisturbed Boosting-
   tests/integration/workloads/test_images_and_texts.py
 SUITES := test test-processes test-torch test-references test-services test-packages test-api test-kind
 TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script_watch torch_defaults torch_internals torch_steps torch_tensors \
-  vectorized_comparison vectorized_refusals pretrained chat_tokens unusual_bases halves) \
+  pretrained chat_tokens unusual_bases halves) \
   $(addprefix tests/adapters/test_released.py::,test_trainers_continue_with_their_stored_optimizers test_a_script_continues_with_its_stored_optimizer_and_schedule)
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers progress monai)

@@ -1,7 +1,6 @@
 # 200 clients in two processes, each of which trains its selected clients together.
 #   fedjob check examples/57-vectorized.yaml     # measures what that gains
 #   fedjob run examples/57-vectorized.yaml
-# It also works with a PyTorch module: fedjob run examples/55-simulation/job.yaml --set spec.training.vectorize=true
 apiVersion: fedjob.dev/v1alpha1
 kind: FederatedJob
 metadata:

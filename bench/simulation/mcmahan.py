@@ -1,7 +1,7 @@
 """Repeat the experiment of McMahan et al. (arXiv 1602.05629) on Fashion-MNIST, in fedjob and in pfl-research.
 
 A 784-200-200-10 network, 100 clients, 10 per round, one epoch in batches of 10; IID, and two shards per client.
-fedjob runs with and without ``training.vectorize``. Memory is the peak of the summed PSS, in a short run of its own.
+Memory is the peak of the summed PSS, in a short run of its own.
 The curves agree if the distance between their means is at most the spread of the seeds (largest minus smallest,
 averaged over the two systems). Both are averaged over all evaluated rounds, and again over the later half of them.
 """
@@ -200,12 +200,10 @@ def _options() -> argparse.Namespace:
 
 
 def _warmed_up(fedjob: Fedjob, python: Path, experiment: Experiment) -> list[System]:
-    """Fill the caches with short runs; return fedjob in both forms, and pfl in its fastest configuration."""
+    """Fill the caches with short runs; return fedjob, and pfl in its fastest configuration."""
     short = replace(experiment, rounds=min(experiment.rounds, SHORT_ROUNDS), partition="IID")
-    own = [fedjob, replace(fedjob, vectorize=True)]
-    for system in own:
-        system.run(replace(short, rounds=1))
-    return [*own, min(pfl_configurations(python), key=lambda pfl: median(pfl.run(short).gaps))]
+    fedjob.run(replace(short, rounds=1))
+    return [fedjob, min(pfl_configurations(python), key=lambda pfl: median(pfl.run(short).gaps))]
 
 
 def _curve(runs: Sequence[Outcome]) -> list[Point]:

@@ -1,4 +1,4 @@
-"""Measure simulations of 100 to 10,000 clients; those with PyTorch also vectorized, side by side with pfl-research.
+"""Measure simulations of 100 to 10,000 clients; those with PyTorch side by side with pfl-research.
 
 The contenders of a row take turns, after a short run that fills the caches. A run's time per round is the median of its
 rounds after the first. Memory is the peak of the summed PSS of all processes. It is sampled every 0.1 s in runs of its
@@ -21,8 +21,6 @@ ROUGHLY: Final = 1.25
 """Largest ratio that counts as the same."""
 SAMPLED_ROUNDS: Final = 10
 """Length of the runs that measure sizes. The status has as many rounds."""
-TRIAL_ROUNDS: Final = 10
-"""Length of the runs that find the fastest configuration of pfl-research."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,25 +56,17 @@ class Series:
         return Row(name=f"{self.name}: {what}", unit=unit, values=tuple(values))
 
 
-def alternate(
-    contenders: Mapping[str, tuple[System, Experiment]], options: argparse.Namespace, *, only_rounds: bool = False
-) -> list[Series]:
-    """Run the contenders in turn, with a new seed and the reverse order each time.
-
-    ``only_rounds`` omits the runs that fill the caches and measure sizes, which the time per round does not need.
-    """
+def alternate(contenders: Mapping[str, tuple[System, Experiment]], options: argparse.Namespace) -> list[Series]:
+    """Run the contenders in turn, with a new seed and the reverse order each time."""
     results = [Series(name) for name in contenders]
-    if not only_rounds:
-        for system, experiment in contenders.values():
-            system.run(replace(experiment, rounds=2))
+    for system, experiment in contenders.values():
+        system.run(replace(experiment, rounds=2))
     for pair in range(options.pairs):
         for series in results[:: -1 if pair % 2 else 1]:
             system, experiment = contenders[series.name]
             if not options.quick:
                 wait_until_idle()
             series.timed.append(system.run(replace(experiment, seed=pair)))
-            if only_rounds:
-                continue
             series.sampled.append(
                 system.run(replace(experiment, seed=pair, rounds=min(experiment.rounds, SAMPLED_ROUNDS)), sample=True)
             )
@@ -84,45 +74,26 @@ def alternate(
 
 
 def pytorch(fedjob: Fedjob, options: argparse.Namespace) -> Section:
-    """Compare 1,000 small PyTorch clients, with and without ``training.vectorize``, with pfl-research."""
+    """Compare 1,000 small PyTorch clients with pfl-research."""
     experiment = _small_clients(options)
-    own = [fedjob, replace(fedjob, vectorize=True)]
-    systems: list[System] = [*own, *pfl_configurations(install_pfl(options.environment))]
-    loop, vectorized, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
+    systems: list[System] = [fedjob, *pfl_configurations(install_pfl(options.environment))]
+    ours, *theirs = alternate({system.name: (system, experiment) for system in systems}, options)
     best = min(theirs, key=lambda series: series.per_round().median)
     earliest = min(theirs, key=lambda series: series.start().median)
     smallest = min(theirs, key=lambda series: series.memory().median)
     quantities = (Series.per_round, Series.accuracy, Series.start, Series.memory)
-    checks: list[Check] = []
-    for label, ours, goal in (("vectorized", vectorized, 0.5), ("loop", loop, 1.0)):
-        lost = best.accuracy().median - ours.accuracy().median
-        checks += [
-            _ratio(f"{label}: per round, of {best.name}", Series.per_round, ours, best, goal),
-            Check(name=f"{label}: accuracy below pfl's, in points", value=lost, unit="", goal=2.0),
-            _ratio(f"{label}: end of round 1, of pfl's best", Series.start, ours, earliest, 1.5),
-            _ratio(f"{label}: memory, of pfl's best", Series.memory, ours, smallest, 2.0),
-        ]
+    lost = best.accuracy().median - ours.accuracy().median
+    checks = (
+        _ratio(f"per round, of {best.name}", Series.per_round, ours, best, 0.5),
+        Check(name="accuracy below pfl's, in points", value=lost, unit="", goal=2.0),
+        _ratio("end of round 1, of pfl's best", Series.start, ours, earliest, 1.5),
+        _ratio("memory, of pfl's best", Series.memory, ours, smallest, 2.0),
+    )
     return Section(
         name="pytorch",
         title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {best.name}",
-        rows=tuple(quantity(series) for quantity in quantities for series in (vectorized, loop, *theirs)),
-        checks=tuple(checks),
-    )
-
-
-def vectorized_round(fedjob: Fedjob, options: argparse.Namespace) -> Section:
-    """Repeat one comparison of `pytorch` in far less time: a vectorized round beside pfl's fastest configuration."""
-    experiment = _small_clients(options)
-    trial = replace(experiment, rounds=min(experiment.rounds, TRIAL_ROUNDS))
-    configurations = pfl_configurations(install_pfl(options.environment))
-    fastest = min(configurations, key=lambda system: median(system.run(trial).gaps))
-    systems: list[System] = [replace(fedjob, vectorize=True), fastest]
-    ours, theirs = alternate({system.name: (system, experiment) for system in systems}, options, only_rounds=True)
-    return Section(
-        name="vectorized",
-        title=f"1,000 PyTorch clients, 50 per round; pfl's fastest configuration: {fastest.name}",
-        rows=(ours.per_round(), theirs.per_round(), ours.accuracy(), theirs.accuracy()),
-        checks=(_ratio(f"per round, of {fastest.name}", Series.per_round, ours, theirs, 0.5),),
+        rows=tuple(quantity(series) for quantity in quantities for series in (ours, *theirs)),
+        checks=checks,
     )
 
 
@@ -167,7 +138,7 @@ def scale(fedjob: Fedjob, options: argparse.Namespace) -> Section:
     )
 
 
-ROWS: Final = {"pytorch": pytorch, "vectorized": vectorized_round, "logistic": logistic, "start": start, "scale": scale}
+ROWS: Final = {"pytorch": pytorch, "logistic": logistic, "start": start, "scale": scale}
 
 
 def main() -> None:
@@ -181,7 +152,7 @@ def main() -> None:
     require_linux()
     options.pairs = options.pairs or (1 if options.quick else 3)
     names, machine = options.only or list(ROWS), {**describe(), "hosts": str(options.hosts)}
-    if "pytorch" in names or "vectorized" in names:
+    if "pytorch" in names:
         install_pfl(options.environment)
         machine |= versions()
     print(", ".join(f"{key} {value}" for key, value in machine.items()), flush=True)

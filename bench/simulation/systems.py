@@ -51,19 +51,14 @@ class Fedjob:
     hosts: int
     folder: Path | None = None
     """Parent of the temporary folder of a run."""
-    vectorize: bool = False
-
-    @property
-    def name(self) -> str:
-        """Its name in the output."""
-        return "fedjob, vectorized" if self.vectorize else "fedjob"
+    name: str = "fedjob"
 
     def run(self, experiment: Experiment, *, sample: bool = False) -> Outcome:
         """Run an experiment. A round ends with its durable commit."""
         with tempfile.TemporaryDirectory(prefix="fedjob-bench-", dir=self.folder) as name:
             folder = Path(name).resolve()
             file, run = folder / "job.yaml", folder / "run"
-            file.write_text(json.dumps(manifest(experiment, self.hosts, vectorize=self.vectorize)), encoding="utf-8")
+            file.write_text(json.dumps(manifest(experiment, self.hosts)), encoding="utf-8")
             command = [sys.executable, "-P", "-m", "fedjob", "run", str(file), "--dir", str(run)]
             sizes = [0]
             began, seconds, memory = _execute(
@@ -127,7 +122,7 @@ def pfl_configurations(python: Path) -> list[Pfl]:
     return [*threaded, Pfl(python=python, processes=cores)] if cores > 1 else threaded
 
 
-def manifest(experiment: Experiment, hosts: int, *, vectorize: bool = False) -> dict[str, Any]:
+def manifest(experiment: Experiment, hosts: int) -> dict[str, Any]:
     """Return the job of an experiment, with its clients divided among the hosts."""
     group: dict[str, Any] = {
         "name": "clients",
@@ -140,7 +135,7 @@ def manifest(experiment: Experiment, hosts: int, *, vectorize: bool = False) -> 
         "rounds": experiment.rounds,
         "seed": experiment.seed,
         "model": {"name": experiment.work},
-        "training": training | ({"vectorize": True} if vectorize else {}),
+        "training": training,
         "roundPolicy": {"clientsPerRound": experiment.per_round},
         "evaluation": {"periodRounds": experiment.evaluate_every or experiment.rounds},
         "clientGroups": [group],

@@ -22,9 +22,8 @@ def test_three_strategies_learn_different_models(tmp_path):
 
 
 @pytest.mark.timeout(600)
-def test_it_learns_the_same_with_clients_that_train_together(tmp_path):
-    job = Job.from_yaml(EXAMPLE / "job.yaml").replace(rounds=5)
-    loop = job.run(tmp_path / "loop").rounds()[-1]
-    runs = [job.replace(vectorize=True, clients_per_pod=each).run(tmp_path / str(each)) for each in (500, 1000)]
-    assert runs[0].rounds()[-1]["loss"] == pytest.approx(loop["loss"], rel=1e-4)
-    assert Folder(tmp_path / "500").digests() == Folder(tmp_path / "1000").digests()
+def test_vectorize_gives_the_bits_of_the_ordinary_loop(tmp_path):
+    job = Job.from_yaml(EXAMPLE / "job.yaml").replace(rounds=3)
+    job.run(tmp_path / "loop")
+    job.replace(vectorize=True, clients_per_pod=1000).run(tmp_path / "set")
+    assert Folder(tmp_path / "set").digests() == Folder(tmp_path / "loop").digests()

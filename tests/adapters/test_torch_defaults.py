@@ -6,7 +6,6 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, default_collate
 
-from fedjob_client._vectorize.choice import make_group
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
@@ -43,11 +42,6 @@ def in_evaluation(trainer):
     return trainer.num_test_examples
 
 
-def in_a_group(trainer):
-    config = TrainConfig(round=1, batch_size=BATCH)
-    return make_group(trainer, trainer.init(1), config).lane(trainer, config).examples
-
-
 COUNTED = {
     "names first": (collated(lambda x, y: {"file": ["ward/7.png"] * len(y), "x": x, "y": y}), 9),
     "single values first": (collated(lambda x, y: ("train", 3, torch.tensor(0.5), x, y)), 9),
@@ -71,14 +65,14 @@ MISCOUNTED = {
 }
 
 
-@pytest.mark.parametrize("weight", [in_training, in_evaluation, in_a_group])
+@pytest.mark.parametrize("weight", [in_training, in_evaluation])
 @pytest.mark.parametrize("layout", COUNTED)
 def test_the_weight_is_the_number_of_examples(layout, weight):
     make_batches, expected = COUNTED[layout]
     assert weight(trainer_with(make_batches)) == expected
 
 
-@pytest.mark.parametrize("weight", [in_training, in_evaluation, in_a_group])
+@pytest.mark.parametrize("weight", [in_training, in_evaluation])
 @pytest.mark.parametrize("layout", MISCOUNTED)
 def test_a_count_that_the_loader_contradicts_has_to_be_declared(layout, weight):
     with pytest.raises(TrainerError, match=r"write the method count\(self, batch\)"):
@@ -144,5 +138,5 @@ def test_the_probabilities_of_pixels_are_over_the_classes_of_the_default_loss():
 def test_private_names_of_a_subclass_leave_the_training_as_it_is():
     names = ["_select_device", "_tensors", "_initial", "_buffers", "_group", "_slot", "_reset_module", "_epoch_size"]
     trainer = trainer_with(lambda: DataLoader(ROWS, BATCH), **dict.fromkeys(names, "the user's"))
-    assert in_training(trainer) == in_evaluation(trainer) == in_a_group(trainer) == 9
+    assert in_training(trainer) == in_evaluation(trainer) == 9
     assert {getattr(trainer, name) for name in names} == {"the user's"}

@@ -10,7 +10,6 @@ from fedjob_client.torch._internals import Feature, require
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
 from tests.adapters import split_trainers
 from tests.adapters.test_torch_steps import trained
-from tests.adapters.vectorized_zoo import ZOO, Host
 
 
 @pytest.fixture(autouse=True)
@@ -38,14 +37,6 @@ def test_a_trainer_refuses_a_name_that_has_lost_its_meaning(monkeypatch, owner, 
     monkeypatch.setattr(owner, name, changed)
     with pytest.raises(SettingsError, match=f"relies on {named}, which PyTorch .* install a version"):
         trained()
-
-
-def test_only_vectorizing_needs_its_names(monkeypatch):
-    monkeypatch.delattr(torch, "_foreach_copy_")
-    host = Host(ZOO["dense"])
-    assert host.in_turn([0])
-    with pytest.raises(SettingsError, match=r"training.vectorize relies on torch._foreach_copy_"):
-        host.group()
 
 
 def test_ranks_are_refused_before_they_start(monkeypatch):

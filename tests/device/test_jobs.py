@@ -48,16 +48,6 @@ def test_a_built_in_network_learns_as_on_the_cpu(tmp_path, witness, model, optio
     assert losses(run) == pytest.approx(losses(on_cpu), rel=0.01)
 
 
-def test_vectorized_clients_clip_and_learn_as_in_the_loop(tmp_path, witness):
-    training = {"batchSize": 16, "maxGradNorm": 0.5}
-    file = gpu_job(tmp_path, {"trainer": "trainers:Transformer"}, training=training)
-    together = completed(file, "together", *VECTORIZED)
-    assert witness.types() == {DEVICE}
-    assert_learned_on_gpu(together)
-    assert warnings_of(together) == []
-    assert losses(together) == pytest.approx(losses(completed(file, "in-turn", *ON_A_HOST)), rel=1e-3)
-
-
 def test_a_private_job_learns(tmp_path, witness):
     differential = {"unit": "Record", "noiseMultiplier": 0.3, "clipNorm": 1, "maxEpsilon": 1000, "delta": 1e-3}
     spec = {

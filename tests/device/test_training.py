@@ -1,4 +1,4 @@
-"""Single trainings on the device: forms of batches, precisions, vectorized models and private gradients."""
+"""Single trainings on the device: forms of batches, precisions and private gradients."""
 
 from collections import UserDict, deque
 from dataclasses import dataclass, replace
@@ -17,8 +17,6 @@ from fedjob_client.torch._batches import on_device
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import Device
 from tests.adapters.test_torch_steps import Net, flat
-from tests.adapters.test_vectorized import assert_like_the_loop
-from tests.adapters.vectorized_zoo import ZOO, Host
 from tests.device.conftest import DEVICE
 from tests.unit.client.builders import a_context
 
@@ -114,13 +112,6 @@ def test_a_card_that_only_emulates_bfloat16_refuses_it(monkeypatch):
     monkeypatch.setattr(module, "is_bf16_supported", lambda including_emulation=True: including_emulation)
     with pytest.raises(SettingsError, match="this GPU has no BFloat16; use Float16"):
         update_of(on(Device.GPU), mixed_precision="BFloat16")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("model", ["batch norm", "tied", "handwritten", "dicts", "class weights"])
-def test_a_vectorized_model_trains_as_in_the_loop(model, witness):
-    assert_like_the_loop(Host(ZOO[model], epochs=1))
-    assert witness.types() == {DEVICE}
 
 
 @pytest.mark.parametrize("is_vectorized", [True, False])

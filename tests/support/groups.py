@@ -8,13 +8,13 @@ import numpy as np
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
+from fedjob_client._tasks.lanes import group_of
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.vectorized_round import GroupWork, compute_group
 from fedjob_client._tasks.work import RoundWork
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._vectorize.choice import make_group
 from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.settings import Settings
@@ -89,7 +89,7 @@ def random_model(trainer):
 
 def together(trainers, base, places=None, **settings):
     """Train some of the trainers as one group; the seed of each is its place."""
-    group = make_group(trainers[0], base, TrainConfig(round=1, **settings))
+    group = group_of(trainers[0], base, TrainConfig(round=1, **settings))
     places = range(len(trainers)) if places is None else places
     return group.train([group.lane(trainers[at], TrainConfig(round=1, seed=at, **settings)) for at in places])
 

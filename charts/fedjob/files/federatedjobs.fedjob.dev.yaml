@@ -334,7 +334,8 @@ spec:
                     type: boolean
                   vectorize:
                     description: Train the clients that share a pod or process (`clientsPerPod`) together, as one computation.
-                      The result differs only by rounding. Default false.
+                      The result differs only by rounding. Only built-in models do so; a custom trainer keeps its ordinary
+                      loop. Default false.
                     type: boolean
                   learningRateSchedule:
                     description: 'Schedule of the learning rate over the rounds. Default: constant; Cosine for a pretrained

@@ -66,7 +66,7 @@ class TrainingSettings(Message):
     with the federated model. Default false."""
     vectorize: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """Train the clients that share a pod or process (`clientsPerPod`) together, as one computation. The result differs
-    only by rounding. Default false."""
+    only by rounding. Only built-in models do so; a custom trainer keeps its ordinary loop. Default false."""
 
 
 class GroupTraining(Message):

@@ -57,16 +57,18 @@ def test_over_selection_takes_as_many_updates_as_a_round_needs(tmp_path):
     assert [(item.attempt, len(item.contributors)) for item in completed(file, "run").rounds()[1:]] == [(1, 6)] * 3
 
 
-@pytest.mark.parametrize(
-    ("training", "per_pod", "cause"),
-    [
-        (TOGETHER, 1, "training.vectorize: only built-in models and a TorchTrainer can train together, and Own is"),
-        ({"localSteps": 3}, 2, "training.localSteps: scikit-learn's estimators choose their own steps"),
-    ],
-)
-def test_scikit_learn_is_refused_before_round_1(tmp_path, training, per_pod, cause):
+def test_a_custom_trainer_keeps_its_ordinary_loop(tmp_path):
     (tmp_path / "own.py").write_text(OWN, encoding="utf-8")
-    file = packed_job(tmp_path, 2, per_pod, "own:Own", training=training)
+    loop = completed(packed_job(tmp_path, 2, 2, "own:Own"), "loop")
+    file = packed_job(tmp_path, 2, 2, "own:Own", training=TOGETHER)
+    assert completed(file, "set").digests() == loop.digests()
+    assert "your trainer has its ordinary loop" in fedjob("try", file, cwd=tmp_path).stdout
+
+
+def test_local_steps_of_scikit_learn_are_refused_before_round_1(tmp_path):
+    (tmp_path / "own.py").write_text(OWN, encoding="utf-8")
+    file = packed_job(tmp_path, 2, 2, "own:Own", training={"localSteps": 3})
+    cause = "training.localSteps: scikit-learn's estimators choose their own steps"
     for command in (["try", file], ["run", file, "--dir", "run"]):
         done = fedjob(*command, cwd=tmp_path)
         assert done.returncode != 0

@@ -26,7 +26,8 @@ def host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Map
     """
     spec = job.spec
     group = client_group(job, index)
-    if group.external is not None or obstacle(spec):  # an obstacle is a reason why the job cannot have the setting
+    # An obstacle is a reason why the job cannot have the setting.
+    if group.external is not None or group.trainer or obstacle(spec):
         return None
     clients_per_host = chosen.get(group.name, clients_per_pod(group))
     hosted = min(clients_per_host, group_size(group))

@@ -17,7 +17,7 @@ from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.downloads import local_copy
 from fedjob_client._datasets.registry import load_dataset
-from fedjob_client._datasets.shared import Results, SharedData, Value
+from fedjob_client._datasets.shared import SharedData, Value
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import ClientError, DataError, TrainerError, _MisuseError, one_line
@@ -178,8 +178,6 @@ class ClientContext:
     yet."""
     shared_data: SharedData | None = field(default=None, repr=False, compare=False)
     """On a host (a process that runs many clients): the cache from which `load_data` takes this client's part."""
-    process_checks: Results | None = field(default=None, repr=False, compare=False)
-    """For a single client with ``training.vectorize``: the cached results of `once`."""
     same_rows: str | None = field(default=None, repr=False, compare=False)
     """The error of `load_data`, if other clients would get the same rows."""
     known_clients: int = field(default=1, repr=False, compare=False)
@@ -195,8 +193,7 @@ class ClientContext:
 
     def once(self, name: Hashable, compute: Callable[[], Value]) -> Value:
         """Return the result of ``compute``, which runs only once for all clients that share a process."""
-        checks = self.process_checks if self.shared_data is None else self.shared_data.checks
-        return compute() if checks is None else checks.once(name, compute)
+        return compute() if self.shared_data is None else self.shared_data.checks.once(name, compute)
 
     def data_path(self) -> Path:
         """Return the file or folder of ``data.path``; for an object's URL, a local copy."""

@@ -1,7 +1,7 @@
 """Refuse ``training.vectorize`` where the manifest shows that it is not possible.
 
 With this setting, a process that holds many clients trains several of them in one computation. The check runs before a
-job is accepted. A manifest does not show what a custom trainer can do, so the clients check that themselves.
+job is accepted. A custom trainer passes it, and trains with its ordinary loop.
 """
 
 from collections.abc import Iterator

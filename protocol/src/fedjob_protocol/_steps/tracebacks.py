@@ -8,9 +8,8 @@ retried, and whether a site may pass its text on.
 import sys
 import sysconfig
 from collections.abc import Iterable
-from inspect import currentframe
 from pathlib import Path
-from traceback import walk_stack, walk_tb
+from traceback import walk_tb
 from types import FrameType
 from typing import Final
 
@@ -39,22 +38,6 @@ def located(error: BaseException, modules: Iterable[str]) -> str:
         text = f"{location}: {first['msg']}"
     one_line = " ".join(text.split())
     return f"{type(error).__name__}: {one_line[:500]}{place}"
-
-
-def calling_place(skipped: str) -> str:
-    """Return the file and line at which the user's code, perhaps through a library, has called the module ``skipped``.
-
-    The result is empty if the engine itself has made the call.
-    """
-    for frame, line in walk_stack(currentframe()):
-        if frame.f_globals.get("__name__") in (__name__, skipped):
-            continue
-        if _package(frame) in OUR_PACKAGES:
-            break
-        file = frame.f_code.co_filename
-        if not file.startswith(_LIBRARIES):
-            return f" ({Path(file).name}, line {line})"
-    return ""
 
 
 def is_raised_by(error: BaseException, modules: Iterable[str]) -> bool:

@@ -6,14 +6,13 @@ from unittest import mock
 import numpy as np
 import pytest
 
-from fedjob_client._tasks import vectorized_round
+from fedjob_client._tasks import lanes, vectorized_round
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.encoding import arrays_of, encode_update
-from fedjob_client._vectorize import choice
+from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client._vectorize.interface import StackedUpdates
 from fedjob_client.errors import SettingsError
-from fedjob_client.trainer import Update
 from fedjob_operator._validation.rules import _unsupported
 from fedjob_protocol._numerics.tensors import DType
 from tests.support.groups import digests, process, updates
@@ -74,14 +73,14 @@ class Counting:
     def init(self, seed):
         return dict(BASE)
 
-    def train(self, lanes, config=None):
-        SIZES.append(len(lanes))
-        if any(FATES.get(index) == "breaks the group" for index, _, _ in lanes):
+    def train(self, group, config=None):
+        SIZES.append(len(group))
+        if any(FATES.get(index) == "breaks the group" for index, _, _ in group):
             raise ValueError("a label is out of range")
-        values = [{"nan": np.nan, "empty": np.nan, "zero": 0, "tiny": 1e-9}.get(FATES.get(at), n) for at, n, _ in lanes]
+        values = [{"nan": np.nan, "empty": np.nan, "zero": 0, "tiny": 1e-9}.get(FATES.get(at), n) for at, n, _ in group]
         return StackedUpdates(
             deltas={"w": np.repeat(np.float32(values)[:, None], 3, axis=1)},
-            examples=[examples for _, _, examples in lanes],
+            examples=[examples for _, _, examples in group],
             epochs=[[{"loss": value}] for value in values],
         )
 
@@ -96,20 +95,12 @@ class Counting:
 FATES, SIZES = {}, []
 
 
-@pytest.fixture(autouse=True)
-def counting_is_its_own_group(monkeypatch):
-    real_factory_for = choice._factory_for
-
-    def factory_for(trainer_class):
-        if issubclass(trainer_class, Counting):
-            return lambda trainer, params, config: trainer
-        return real_factory_for(trainer_class)
-
-    monkeypatch.setattr(choice, "_factory_for", factory_for)
-
-
 @pytest.fixture
-def host(tmp_path):
+def host(tmp_path, monkeypatch):
+    """Return a factory of hosts whose `Counting` trainers are their own groups."""
+    monkeypatch.setattr(lanes, "_vectorizable", inner_trainer)
+    monkeypatch.setattr(vectorized_round, "group_of", lambda trainer, *_: inner_trainer(trainer))
+    monkeypatch.setattr(vectorized_round, "try_group", lambda *_: None)
     FATES.clear()
     SIZES.clear()
     return lambda **job: process(a_host_config(Counting, **{"hosts": 10, "data": {"partition": None}} | job), tmp_path)
@@ -120,9 +111,9 @@ def values(found):
 
 
 @pytest.mark.costly
-def test_groups_are_full_and_state_is_kept_over_restarts_without_traces_of_the_trial(host):
+def test_groups_are_full_and_state_is_kept_over_restarts(host):
     assert values(updates(host(), BASE, GROUPS)) == [1] * 10
-    assert SIZES == [1, 4, 4, 2]
+    assert SIZES == [4, 4, 2]
     for _ in range(2):  # as after a kill
         found = updates(host(), BASE, GROUPS, clients=[7, 2], number=2)
         assert values(found) == [2, 2]
@@ -133,7 +124,7 @@ def test_groups_are_full_and_state_is_kept_over_restarts_without_traces_of_the_t
 def test_large_lanes_train_before_the_group_is_full(host, monkeypatch):
     monkeypatch.setattr(vectorized_round, "MAX_LANE_BYTES", 0)
     updates(host(), BASE, GROUPS, clients=range(3))
-    assert SIZES == [1] * 4
+    assert SIZES == [1] * 3
 
 
 def test_a_bad_client_fails_alone_and_doubtful_ones_have_their_notices(host):
@@ -156,33 +147,9 @@ def test_with_noise_for_clients_nan_counts_as_zero(host):
     assert (found[1].examples, found[1].report.metrics) == (5, {})
 
 
-class OwnLoop:
-    def init(self, seed):
-        return dict(BASE)
-
-    def train(self, params, config):
-        return Update(params=params, num_examples=1)
-
-
-class Wrapper(OwnLoop):
-    def __init__(self, context):
-        self.inner = Counting(context)
-
-    def __getattr__(self, name):
-        return getattr(self.inner, name)
-
-
-class Refusing(Counting):
-    def lane(self, trainer, config):
-        raise SettingsError("training.vectorize: the module has no batching rule")
-
-
 @pytest.mark.parametrize(
     ("job", "cause"),
     [
-        ({"trainer": OwnLoop}, "OwnLoop is neither"),
-        ({"trainer": Wrapper}, "Wrapper is neither"),
-        ({"trainer": Refusing}, "no batching rule"),
         ({"model": {"name": "cnn"}}, "Cnn does not consist"),
         ({"model": {"name": "mlp", "exclude": ["w2"]}}, "model.exclude"),
         ({"privacy": {"differential": RECORDS["differential"]}}, "for records"),

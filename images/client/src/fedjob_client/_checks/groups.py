@@ -15,12 +15,10 @@ from typing import Any, Final
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
+from fedjob_client._tasks.lanes import Lane, group_of, has_groups, lane_of, train_lanes
 from fedjob_client._tasks.training_checks import check_training, try_group
 from fedjob_client._training.copies import lent
 from fedjob_client._training.training import trained
-from fedjob_client._vectorize.choice import check_class
 from fedjob_client._vectorize.interface import Group
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import trial_settings
@@ -40,7 +38,7 @@ def check_possible(job: Loaded) -> None:
     """Raise the error with which a client would refuse the settings of the training."""
     check_training(job)
     training = job.config.training
-    if training and training.vectorize:
+    if training and has_groups(job.config, training):
         try_group(job, training)
 
 
@@ -49,8 +47,6 @@ def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None)
     assert host.training is not None
     is_set = bool(host.training.vectorize)
     try:
-        if trainer_type := trainer_class(host):
-            check_class(trainer_type)
         with tempfile.TemporaryDirectory(prefix="fedjob-try-", ignore_cleanup_errors=True) as folder:
             count, alone, together = _Race(host, Path(folder), base, preparation).seconds()
     except Cancelled:

@@ -111,6 +111,8 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
     if options.host and not hosting_problem:
         del job, loader  # there may be no memory for a second trainer
         results |= tell_gain(options.host, base, preparation)
+    elif training.vectorize and config.trainer:
+        print("vectorize: only built-in models train together, so your trainer has its ordinary loop")
     elif training.vectorize:
         print("vectorize: possible, but it gains only if a worker has several clients in a round; set clientsPerPod")
     return Trial(

@@ -6,23 +6,19 @@ memory, as a *resident*.
 """
 
 from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._files.folders import own_files
-from fedjob_client._lifecycle.blank_trainer import BlankTrainer
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader, trainer_class
-from fedjob_client._lifecycle.state_files import Step, is_training
+from fedjob_client._lifecycle.loader import MAX_KNOWN_CLIENTS, TrainerLoader
+from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._lifecycle.stateless import not_stateless
-from fedjob_client._lifecycle.trainer_cache import TrainerCache
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import Settings
-from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import ClientConfig
 
 Result = TypeVar("Result")
@@ -44,11 +40,6 @@ class HostedClients:
         self.indices = range(config.index, config.index + (config.hosts or 1))
         self._config_of = lru_cache(MAX_KNOWN_CLIENTS)(config.of_client)
         self._loader = TrainerLoader(config, settings, SharedData(), secret)
-        self._cache = TrainerCache(self._loader.profile.is_shared)
-        # One unused ("blank") trainer may count the examples of all clients. That does not work with personal layers
-        # or these data sets, which wrap the trainer or learn from its examples.
-        is_wrapped = config.model.exclude or config.data.name in ("csv", *SURVEYED)
-        self._blank = BlankTrainer(None if is_wrapped else trainer_class(config), self._loader.construct, self._cache)
         self._residents: dict[int, Loaded] = {}
         """Clients whose state is in no folder, or whose algorithm has a cache. A guest is never among them."""
         self._files_of_start: dict[int, set[Path]] | None = None
@@ -64,11 +55,8 @@ class HostedClients:
         preparation: Preparation | None = None,
     ) -> Result:
         """Call a function with one client's loaded job, and store its state. The function must not keep the job."""
-        if index not in self.indices and not self._cache.knows(index):
-            self.known_examples(index)  # counting shows whether the cached trainer fits a guest, without a new one
         resident = self._residents.get(index)
-        create = partial(self._create, index, step)
-        loaded = resident or self._loader.load(self._config_of(index), columns, create, step)
+        loaded = resident or self._loader.load(self._config_of(index), columns, step)
         try:
             result = loaded.call(index, function, step=step, columns=columns, preparation=preparation)
         except Cancelled:
@@ -82,22 +70,7 @@ class HostedClients:
         may_stay = step is not None or (loaded.site_cache.is_used and self._loader.profile.keeps_nothing)
         if may_stay and index in self.indices and not loaded.is_disposable:
             self._residents[index] = loaded
-        is_unchanged = is_training(step) and index not in self._residents and loaded.keeper.has_no_state
-        is_kept_for_next_client = self._cache.release(is_unchanged=is_unchanged)
-        if is_kept_for_next_client:
-            loaded.keeper.hand_over()  # the hashes of its attributes need not be taken again
         return result
-
-    def known_examples(self, index: int, *, follows: bool = False) -> int | None:
-        """Return the number of a client's examples, if that needs no trainer of its own.
-
-        Pass ``follows`` if nothing has run in this thread since this method last returned a number. The global random
-        generators then need no reset.
-        """
-        if self._needs_own_trainer(index):
-            return None
-        config = self._config_of(index)
-        return self._blank.examples(config, partial(self._loader.context, config), follows=follows)
 
     def _check_files(self, loaded: Loaded, step: Step | None) -> None:
         """Refuse the files of a stateless client, which another host would not have."""
@@ -106,16 +79,3 @@ class HostedClients:
             self._files_of_start = {} if step is not None else {loaded.config.index: files}
         if step is not None and (written := files.difference(self._files_of_start.get(loaded.config.index, ()))):
             raise not_stateless(f"writes {min(written).name} into its working folder", "use an absolute path")
-
-    def _needs_own_trainer(self, index: int) -> bool:
-        """Return whether no other client's trainer can stand in for this client's."""
-        differs_each_time = bool(self._loader.profile.unstable)  # as with `self.id = uuid4()` in the constructor
-        return differs_each_time or index in self._residents
-
-    def _create(self, index: int, step: Step | None, make: Callable[[], Trainer], context: ClientContext) -> Trainer:
-        """Construct a client's trainer, or reuse that of the previous client."""
-        if self._needs_own_trainer(index):
-            return make()
-        # A reused trainer skips the reset of the random generators. Its training seeds all but those of Keras.
-        self._loader.profile.first_states.reset_keras()
-        return self._cache.trainer(make, context, is_training=is_training(step))

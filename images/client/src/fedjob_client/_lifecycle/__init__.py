@@ -14,7 +14,7 @@ neither hashed nor stored. An attribute is *unstable* if the constructor gives i
 - State: `keeper` decides when to store, `states` what, and `state_files` where. `generators` and `transforms`
   have the random numbers, and `devices` moves a state between CPU and GPUs.
 - Inferred state: `attributes`, `fingerprints`, `parts`, `profile`, `pickling`, `loop_traces`.
-- Shortcuts of a host, which change no result: `trainer_cache`, `blank_trainer`, `base_cache`.
+- A shortcut of a host, which changes no result: `base_cache`.
 - Facts that the job compares: `provenance` for files and code, `model_signature` for classes and pretrained weights.
 
 This folder may import `_differential`, `_training`, `_tables` and the layers below them, but not `_tasks`. Start with

@@ -177,10 +177,7 @@ class FirstStates:
         if self.after_import.torch_seed is not None:
             seed_torch(self.after_import.torch_seed)
         set_states(self.after_import.seeded)
-        self.reset_keras()
-
-    def reset_keras(self) -> None:
-        """Reset Keras's layer names and seed generator, which a training's own seeding leaves as they are."""
+        # A training's own seeding leaves Keras's layer names and seed generator as they are.
         start_numbering(self.after_import.keras_names)
         if keras := sys.modules.get(KERAS_GLOBALS):
             keras.set_global_attribute("global_seed_generator", None)

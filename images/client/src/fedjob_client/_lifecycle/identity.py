@@ -24,11 +24,8 @@ class _NameFromLoop(str):
 
 
 @contextmanager
-def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
-    """Collect the variables of the identity that the block asks for by name, with their values.
-
-    ``with_copies`` adds those that it gets by a loop over all variables.
-    """
+def identity_reads() -> Iterator[dict[str, str]]:
+    """Collect the variables of the identity that the block asks for by name, with their values."""
     reads: dict[str, str] = {}
     original: Any = type(os.environ)
 
@@ -39,7 +36,7 @@ def identity_reads(*, with_copies: bool = False) -> Iterator[dict[str, str]]:
         def __getitem__(self, name: str) -> str:
             value: str = super().__getitem__(name)
             is_asked_by_name = not isinstance(name, _NameFromLoop)
-            if name in VARIABLES and (is_asked_by_name or with_copies):
+            if name in VARIABLES and is_asked_by_name:
                 reads[name] = value
             return value
 

@@ -174,13 +174,6 @@ class StateKeeper:
         return self._current.since
 
     @property
-    def has_no_state(self) -> bool:
-        """True if the trainer is as its constructor has left it."""
-        if self._state is None:
-            return False
-        return not (self._current.has_values or self._current.generators)
-
-    @property
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
         if self._settings.folder is not None or self._settings.stateless:
@@ -188,10 +181,6 @@ class StateKeeper:
         if not self._profile.keeps_nothing or self._settings.is_declared:
             return False
         return not stores_itself(self._trainer)
-
-    def hand_over(self) -> None:
-        """Pass the hashes of this trainer's attributes on to the next client that reuses it. It `has_no_state`."""
-        self._profile.unchanged = self._state.lasting_snapshot() if self._state else None
 
     def create(self, make: Callable[[], Trainer]) -> Trainer:
         """Create the trainer; within a step, with the state that the step starts from.

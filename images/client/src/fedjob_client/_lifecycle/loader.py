@@ -16,12 +16,12 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from pathlib import Path
 from types import ModuleType
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.offer import offer_of
-from fedjob_client._datasets.shared import Results, SharedData
+from fedjob_client._datasets.shared import SharedData
 from fedjob_client._files.folders import switch_client
 from fedjob_client._instrumentation.watched_settings import watched_data
 from fedjob_client._lifecycle.base_cache import BaseCache
@@ -58,9 +58,6 @@ from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.workload import built_in_factory
 
-Create: TypeAlias = Callable[[Callable[[], Trainer], ClientContext], Trainer]
-"""Runs the construction of a trainer; a host may take one from its cache instead."""
-
 MAX_KNOWN_CLIENTS: Final = 2048
 """The most clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
 _OUTSIDE_DIGEST: Final = {
@@ -74,10 +71,6 @@ _OUTSIDE_DIGEST: Final = {
 _IMPORTS: Final = weakref.WeakKeyDictionary[ModuleType, tuple[AfterImport, dict[str, str]]]()
 """The seeds that the import of a module has set, and the identity that it has read. A member's next job finds the
 module imported."""
-
-
-def _create_anew(make: Callable[[], Trainer], _context: ClientContext) -> Trainer:
-    return make()
 
 
 class TrainerLoader:
@@ -109,9 +102,6 @@ class TrainerLoader:
         seed = None if secret else config.seed
         self.profile.first_states = FirstStates(secret, seed=seed, is_private=self._is_private)
         self.profile.keeps_nothing = config.trainer is None
-        # `vectorize` checks a trainer by calling it, which may leave traces in it. The results are kept for the whole
-        # process, so that later trainers are not checked again, just as on a host.
-        self._checks = Results() if config.training and config.training.vectorize else None
         self.bases = BaseCache(self.profile)
         self.hosting_problem: str | None = None
         """Why several clients cannot share this import."""
@@ -146,7 +136,6 @@ class TrainerLoader:
         self,
         config: ClientConfig,
         columns: tuple[str, ...] | None = None,
-        create: Create = _create_anew,
         step: Step | None = None,
     ) -> Loaded:
         """Create a client's trainer, which reads its examples in the order of ``columns``; on a host, for a ``step``.
@@ -156,7 +145,7 @@ class TrainerLoader:
         """
         set_identity(os.environ, config)
         switch_client(config)
-        loaded = self._loaded(config, self.context(config), create, columns, step)
+        loaded = self._loaded(config, self.context(config), columns, step)
         may_have_state = config.trainer or config.model.exclude  # built-in trainers keep only personal layers
         if config.baseline and may_have_state:
             loaded.load_twin = partial(self._load_twin, config)
@@ -165,23 +154,17 @@ class TrainerLoader:
         self._provenance.settle()  # hashes the data files, which the constructor may have downloaded
         return loaded
 
-    def construct(self, index: int, context: ClientContext) -> Trainer:
-        """Call only the constructor of a client's trainer, outside its life cycle."""
-        keeper = StateKeeper(index, self.profile, StateSettings())
-        return keeper.construct(partial(make_trainer, self._factory, context))
-
     def _load_twin(self, config: ClientConfig, columns: tuple[str, ...] | None, step: Step | None) -> Loaded:
         """Load the job a second time, with a separate state, for the model that the client trains alone."""
         context = self.context(config)
         if context.state_folder is not None:
             context = replace(context, state_folder=context.state_folder / ALONE)
-        return self._loaded(config, context, _create_anew, columns, step)
+        return self._loaded(config, context, columns, step)
 
     def _loaded(
         self,
         config: ClientConfig,
         context: ClientContext,
-        create: Create,
         columns: tuple[str, ...] | None,
         step: Step | None,
     ) -> Loaded:
@@ -197,9 +180,7 @@ class TrainerLoader:
 
         def make_for(context: ClientContext) -> Trainer:
             construct = partial(self._new_trainer, config, store, context, meaning)
-            construct_seeded = partial(keeper.construct, construct)
-            construct_or_reuse = partial(create, construct_seeded, context)
-            return keeper.create(construct_or_reuse)
+            return keeper.create(partial(keeper.construct, construct))
 
         make = partial(self._make, config, context, make_for)
         return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
@@ -296,7 +277,6 @@ class TrainerLoader:
             disclosure=settings.site.statistics if self._is_member else OWN_CLIENT,
             state_folder=self.state_folder(config),
             shared_data=self._shared_data,
-            process_checks=self._checks,
             same_rows=config.same_rows,
             known_clients=config.clients or config.index + 1,
         )

@@ -51,8 +51,6 @@ class TrainerProfile:
         """True from a failure to write a state until one is written."""
         self.watched_trainings: list[tuple[int, int]] = []
         """Round and client of this process's first two trainings."""
-        self.unchanged: Snapshot | None = None
-        """The fingerprints of the trainer that a host has cached, which spare its next client from taking them."""
         self._modules = modules
         self._globals: dict[int, Any] = {}
         """The values of the user's globals and class attributes, by identity."""

@@ -64,10 +64,6 @@ class TrainerState:
         """
         return True
 
-    def lasting_snapshot(self) -> Snapshot | None:
-        """Return the fingerprints of the new trainer, if they hold for it as long as it keeps nothing."""
-        return None
-
 
 class ExplicitState(TrainerState):
     """The ``state_dict`` of a `Stateful` trainer. Its attributes are never stored."""
@@ -142,13 +138,6 @@ class InferredState(TrainerState):
         profile = self._profile
         if kept.is_explicit:
             raise TypeError("it was stored by a Stateful trainer")
-        cached = profile.unchanged  # the snapshot of a trainer that a host has kept for its next client
-        profile.unchanged = None
-        if cached is not None:
-            is_reused = cached.attributes.named["self"] is self._trainer
-            if is_reused and not kept.has_values:
-                self._fresh = cached
-                return
         if not self._is_dropped:
             profile.find_globals(self._trainer)
         renamed = renamed_since(kept, self._trainer)  # an earlier release may have stored other names
@@ -214,12 +203,6 @@ class InferredState(TrainerState):
         if not kept.has_values:
             return is_fresh
         return is_last_capture and now.digests() == self._digests
-
-    @override
-    def lasting_snapshot(self) -> Snapshot | None:
-        # A call may replace an object with an equal one, which a snapshot would not recognise. So only a snapshot
-        # of plain values can be used again.
-        return None if self._fresh.objects() else self._fresh
 
     def _snapshot(self) -> Snapshot:
         shared = {id(item) for item in self._fresh.shared_objects()}

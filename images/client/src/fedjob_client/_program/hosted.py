@@ -7,7 +7,7 @@ import logging
 import time
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from fedjob_client._host.answers import Answers
 from fedjob_client._host.clients import HostedClients
@@ -48,7 +48,6 @@ class LoadedHost:
         self.info = self.clients.call(config.index, _info).model_copy(update=of_host)
         self._counted: dict[int, ClientCount] = {}
         self._counts = Answers[ClientCount]()
-        self._last_count_was_quick = False
         """True if the last count needed no new trainer, and so has left the global random generators unchanged."""
 
     def observe(self, job: Loaded) -> None:
@@ -80,22 +79,14 @@ class LoadedHost:
         client's code at a time, and returns its failure as a value.
         """
         end = time.monotonic() + COUNTING_SECONDS
-        self._last_count_was_quick = False
         for client in clients:
             if client in self._counted:
                 continue
-            outcome = turns.take(client, "counting the examples", partial(self._data_info, client))
+            outcome = turns.take(client, "counting the examples", partial(self.clients.call, client, data_info))
             fields = {} if isinstance(outcome, TrainerFailed) else outcome
             self._counted[client] = ClientCount(examples=fields.get("examples"), labels=fields.get("labels"))
             if time.monotonic() > end:
                 return
-
-    def _data_info(self, client: int) -> dict[str, Any]:
-        follows = self._last_count_was_quick
-        self._last_count_was_quick = False
-        examples = self.clients.known_examples(client, follows=follows)
-        self._last_count_was_quick = examples is not None
-        return self.clients.call(client, data_info) if examples is None else {"examples": examples}
 
 
 def _info(job: Loaded) -> ClientInfo:

@@ -236,7 +236,7 @@ class Steps:
             return self.pod_work(posted)
         if _is_statistic(posted):
             return StatisticWork(posted, self.site, self.recorder)
-        if trains_together(posted):
+        if trains_together(self.config, posted):
             return GroupWork(posted, self.site, self.recorder, lambda job: self.observe(job, None))
         return RoundWork(posted, self.site, self.recorder, self.observe)
 

@@ -232,7 +232,7 @@ class ScriptTrainer(Stateful):
         config = self._config
         file = self._find_file()
         launch = Launch(
-            context=replace(self._context, data=config.data, shared_data=None, process_checks=None),
+            context=replace(self._context, data=config.data, shared_data=None),
             folders=tuple(filter(None, (config.trainer_path or "").split(os.pathsep))),
             client_pid=os.getpid(),
             has_origin=config.has_origin,

@@ -25,7 +25,7 @@ from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._tasks.vectorized_round import Outcome, compute_group, trains_together
+from fedjob_client._tasks.vectorized_round import GroupWork, Outcome, compute_group
 from fedjob_client._tasks.work import Work
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
@@ -173,9 +173,10 @@ class Runner:
         task = self.posted
         model = self._model
         work = self.work
-        work.progress = TrainingProgress(client=None if trains_together(task) else client)
+        is_group = isinstance(work, GroupWork)
+        work.progress = TrainingProgress(client=None if is_group else client)
         try:
-            if trains_together(task):
+            if is_group:
                 turns = self._turns
                 clients = list(self.delivery.missing)
                 terms = self.delivery.terms

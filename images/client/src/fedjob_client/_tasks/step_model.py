@@ -34,7 +34,7 @@ def _halves(job: Loaded, task: StepTask) -> Halves:
         return {}
     halves: Halves = getattr(trainer, "_fedjob_halves", None) or {}
     training = task.config or config.training
-    has_own_loop = differential(config.privacy, PrivacyUnit.RECORD) or (training and training.vectorize)
+    has_own_loop = differential(config.privacy, PrivacyUnit.RECORD)
     # The tensors that updateType rounds depend on the signs in the model, and float16 loses those of tiny values.
     needs_signs = training and training.update_type and DType.F16 in halves.values()
     if has_own_loop or needs_signs or config.baseline or config.traits.has_site_code:

@@ -12,11 +12,10 @@ import numpy as np
 
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._tasks.lanes import group_of, lane_of, refusal, train_lanes
+from fedjob_client._tasks.lanes import group_of, has_groups, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
 from fedjob_client._training.wrappers import inner_trainer, table_of
-from fedjob_client._vectorize.choice import check_class
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import GpuFailedError, SettingsError, UnscaledError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
@@ -40,15 +39,12 @@ def check_training(job: Loaded) -> None:
     config = job.config
     if config.training is None:
         return
-    trainer_type = trainer_class(config)
     # Ask the class, since the trainer of a table exists only after the survey.
-    if check_settings := getattr(trainer_type, "_fedjob_check_settings", None):
+    if check_settings := getattr(trainer_class(config), "_fedjob_check_settings", None):
         check_settings(config.training)
-    if not config.training.vectorize:
+    if not has_groups(config, config.training):
         return
     check_job(config)
-    if trainer_type is not None:
-        check_class(trainer_type)
     if job.table is None:
         check_scales(config, job.trainer, config.training)
         try_group(job, config.training)
@@ -76,7 +72,7 @@ def check_scales(config: ClientConfig, trainer: Trainer, training: TrainingConfi
 def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> Trainer:
     """Before the initial model: do the rest of `check_training`, and return the trainer to go on with."""
     training = job.config.training
-    if training is None or not training.vectorize or table_of(trainer) is None:
+    if training is None or not has_groups(job.config, training) or table_of(trainer) is None:
         return trainer
     # A job that starts from a given checkpoint keeps that model's encoding of rows.
     preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
@@ -96,24 +92,16 @@ def check_job(config: ClientConfig) -> None:
 
 
 def try_group(job: Loaded, training: TrainingConfig, params: Params | None = None) -> None:
-    """Take one step in a group, unless the process has done so, and then replace the trainer.
-
-    The step calls the trainer, and may change what it keeps between rounds. So a custom trainer is created anew.
-    """
+    """Take one step in a group, unless the process has done so."""
     profile = job.keeper.profile  # shared by all clients of the process
     if profile.has_tried_group:
         return
-    preparation = job.preparation
     try:
         profile.has_tried_group = _takes_step(job, training, params)
     except (SettingsError, GpuFailedError):
         raise
     except Exception:  # noqa: BLE001 - it may concern only this client, whose training will report it
         _log.debug("the trial of a group failed", exc_info=True)
-    has_custom_trainer = bool(job.config.trainer)
-    if has_custom_trainer:  # built-in trainers keep no state
-        job.discard_trainer()
-        prepare(job.working_trainer(), preparation)
 
 
 def _takes_step(job: Loaded, training: TrainingConfig, params: Params | None) -> bool:

@@ -22,7 +22,7 @@ from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.guests import check_guest
-from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
+from fedjob_client._tasks.lanes import Lane, group_of, has_groups, lane_of, train_lanes
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training_checks import check_job, try_group
@@ -35,11 +35,11 @@ from fedjob_client._training.stacked import CheckedStack
 from fedjob_client._training.training import TrainingProgress, hardware, train, trainer_backend
 from fedjob_client._vectorize.interface import Group, StackedUpdates
 from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError
-from fedjob_client.randomness import privacy_source
 from fedjob_client.trainer import Params, TrainConfig
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
+from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.site.trainer import prepare
 
 MAX_LANE_BYTES: Final = 256 << 20
@@ -51,10 +51,10 @@ Outcome: TypeAlias = tuple[Any, str | None] | TrainerFailed
 _log = logging.getLogger(__name__)
 
 
-def trains_together(task: StepTask) -> bool:
-    """Return whether a task is a training round with ``training.vectorize``."""
+def trains_together(config: ClientConfig, task: StepTask) -> bool:
+    """Return whether a task is a training round in groups."""
     is_training_round = task.round > 0 and task.destination is not None
-    return is_training_round and bool(task.config and task.config.vectorize)
+    return is_training_round and has_groups(config, task.config)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,7 +218,7 @@ class _Client:
         return self._release(self.complete(update))
 
     def _update(self, stack: CheckedStack, lane: int) -> EncodedUpdate:
-        report: TrainingReport = stack.report(lane, has_secret_noise=privacy_source() is not None)
+        report: TrainingReport = stack.report(lane)
         if self._contribute is None:
             return stack.encoded(lane, report)
         training = stack.training(lane, report, is_corrected=self._is_corrected)

@@ -79,7 +79,7 @@ class CheckedStack:
         """Return a report that tells nothing of a training."""
         return TrainingReport(train_seconds=round(self._seconds, 6), machine=self._machine)
 
-    def report(self, lane: int, *, has_secret_noise: bool) -> TrainingReport:
+    def report(self, lane: int) -> TrainingReport:
         """Return a client's report; raise `ClientError` if its update is not valid."""
         stack = self._stack
         number = self._number
@@ -99,7 +99,7 @@ class CheckedStack:
             if rounded:
                 _log.info("round %d: rounding loses a part of the change of %s", number, shortened(rounded, MAX_NAMED))
         is_zero = bool(examples) and not self._largest[lane]
-        notices = notices_of(metrics, left_out, is_secret=has_secret_noise, is_rounded=bool(rounded), is_zero=is_zero)
+        notices = notices_of(metrics, left_out, is_secret=False, is_rounded=bool(rounded), is_zero=is_zero)
         recent_positions = range(len(epochs))[-MAX_KEPT_EPOCHS:]
         reported_epochs = []
         for position in evenly_spaced(recent_positions, MAX_EPOCH_METRICS):

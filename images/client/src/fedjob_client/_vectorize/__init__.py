@@ -5,7 +5,6 @@ is the client. Its *width* is the most lanes that train together. A client's res
 the digest does not depend on how clients are packed into processes. A *chunk* holds the padded batches of some
 consecutive steps.
 
-`choice` selects the group for a trainer: `dense` has that of the built-in models, `cuda` its GPU variants, and `torch`
-that of a `TorchTrainer`. This folder may import the trainers and all below them; no trainer imports it.
-Start with `interface`.
+Only the built-in models have groups: `dense` has the one for CPUs, and `cuda` its variants for GPUs. No trainer imports
+this folder. Start with `interface`.
 """

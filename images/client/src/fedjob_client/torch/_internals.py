@@ -22,7 +22,6 @@ class Feature(Enum):
     """A part of fedjob that needs private names, by the name under which users know it."""
 
     TRAINER = "fedjob_client.torch"
-    VECTORIZE = "training.vectorize"
     PRIVACY = "privacy.differential"
     RANKS = "splits_batches"
 
@@ -95,13 +94,6 @@ def _covers_batch_norms() -> bool:
     return all(issubclass(kind, BatchNorm) for kind in kinds)
 
 
-def _identifies_storages() -> bool:
-    tensor = _zeros(0)
-    tensors = (tensor, tensor.view(0, 1), _zeros(0))
-    own, of_view, of_other = (item.untyped_storage()._cdata for item in tensors)  # noqa: SLF001
-    return bool(own == of_view != of_other)
-
-
 def _describes_operations() -> bool:
     schema = torch.ops.aten.add_.Tensor._schema  # noqa: SLF001
     written = [item.name for item in schema.arguments if item.alias_info and item.alias_info.is_write]
@@ -140,16 +132,6 @@ _PROBES: Final[Mapping[Feature, Mapping[str, Callable[[], bool]]]] = {
         **{f"Tensor.{name}": partial(_lists_tensor_hook, method, name) for name, method in _TENSOR_HOOKS.items()},
         **_existing("torch.nn.utils.parametrizations", "_SpectralNorm"),
         **_existing("torch:ops.aten", "_local_scalar_dense"),
-    },
-    Feature.VECTORIZE: {
-        "UntypedStorage._cdata": _identifies_storages,
-        "OpOverload._schema": _describes_operations,
-        **_existing("torch", "_foreach_copy_"),
-        **_existing("torch.nn:Module", "_compiled_call_impl"),
-        **_existing("torch.nn.modules.module", *(f"_global{name}" for name in _LAYER_HOOKS)),
-        **_existing("torch.optim.optimizer", "_global_optimizer_pre_hooks", "_global_optimizer_post_hooks"),
-        **_existing("torch:ops.aten", "_to_copy", "_softmax", "_softmax_backward_data"),
-        **_existing("torch:ops.aten", "_log_softmax", "_log_softmax_backward_data"),
     },
     Feature.PRIVACY: {"OpOverload._schema": _describes_operations},
     Feature.RANKS: {

@@ -490,10 +490,6 @@ class TorchTrainer:
     def _fedjob_scratch_buffers(self) -> ScratchBuffers:
         return self.context.once(("scratch buffers", type(self)), ScratchBuffers)
 
-    def _fedjob_is_loaded_whole(self) -> bool:
-        """Return whether the job's model replaces every tensor of the module."""
-        return all(entry.fate is fates.Fate.SHARED and entry.is_required for entry in self._fedjob_fates)
-
     def _fedjob_tensors(self) -> dict[str, Any]:
         """Return the shared and local tensors, by their names in the job."""
         tensors = tensors_of(self.model)
