@@ -4,7 +4,7 @@ import json
 
 import yaml
 
-from fedjob_workloads._tables.cohort.state import read_state
+from fedjob_client._policy.cohort_state import read_state
 from tests.released.federation import NAME, Federation
 from tests.released.serving import SITES
 from tests.support.federations import DIRECT

@@ -11,13 +11,13 @@ from fedjob_agent._approval.listed import stored_analysis
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._dialog.screen import Section, literal
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._policy.cohort_state import read_state
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError
 from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.projects import Project
 from fedjob_workloads._tables.cohort.orders import source_of
 from fedjob_workloads._tables.cohort.source import SourceTable
-from fedjob_workloads._tables.cohort.state import read_state
 from fedjob_workloads._tables.formula.tree import column
 from fedjob_workloads._tables.reading.frozen import load_cohort
 from fedjob_workloads._tables.reading.table import Table

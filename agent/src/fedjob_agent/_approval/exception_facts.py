@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from fedjob_agent._dialog.screen import literal
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.cohort_state import epoch_of
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory, stored_safely
 from fedjob_protocol._numerics.patients import count_patients
-from fedjob_workloads._tables.cohort.state import epoch_of
 from fedjob_workloads._tables.pooled.ledger import Ledger
 from fedjob_workloads._tables.pooled.leverage import LeverageTest
 from fedjob_workloads._tables.pooled.own_groups import OwnGroup, smallest_difference, smallest_group

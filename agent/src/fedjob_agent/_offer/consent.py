@@ -24,10 +24,10 @@ from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.workload import all_policies
+from fedjob_protocol._tables.column_terms import CONTENTS
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
 from fedjob_workloads._tables.offering.withholding import without_personal_values
-from fedjob_workloads._tables.reading.terms import CONTENTS
 
 _CONSENTS: Final = {
     "allowSmallGroups": "use groups so small that single rows can show",

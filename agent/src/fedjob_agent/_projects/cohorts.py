@@ -12,10 +12,10 @@ from filelock import FileLock
 from fedjob_agent._projects.records import RECORD_FILE
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy import project_history
+from fedjob_client._policy.cohort_state import COHORT_FILE, FORGOTTEN_FILE, is_removing_patient, read_state
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError
 from fedjob_workloads._tables.cohort.changes import report_removals
-from fedjob_workloads._tables.cohort.state import COHORT_FILE, FORGOTTEN_FILE, is_removing_patient, read_state
 
 
 def cohort_version(folder: AgentFolder, name: str) -> int | None:

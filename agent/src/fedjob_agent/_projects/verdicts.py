@@ -11,6 +11,7 @@ from fedjob_agent._projects.cohorts import cohort_version, pause_of
 from fedjob_agent._projects.records import ProjectRecord
 from fedjob_agent._projects.warnings import allows_overlap, ignores_held_out
 from fedjob_agent._state.folder import AgentFolder
+from fedjob_client._policy.cohort_state import CohortDefinition, definition_of
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
@@ -22,7 +23,6 @@ from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import MAX_MESSAGE
-from fedjob_workloads._tables.cohort.state import CohortDefinition, definition_of
 
 
 def decision_on(folder: AgentFolder, record: ProjectRecord, policy: SitePolicy, now: datetime) -> ProjectDecision:

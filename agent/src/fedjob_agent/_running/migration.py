@@ -10,12 +10,12 @@ from contextlib import closing, suppress
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._hub.results import has_any_result
 from fedjob_agent._state.folder import FORMAT, AgentFolder
+from fedjob_client._policy.cohort_state import read_state
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.schemas.parameters import STUDY
-from fedjob_workloads._tables.cohort.state import read_state
 from fedjob_workloads._tables.strict import studies
 
 

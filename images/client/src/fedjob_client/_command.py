@@ -18,8 +18,8 @@ from cyclopts.types import Directory, ExistingFile
 from filelock import FileLock, Timeout
 
 from fedjob_agent._approval import commands as approval_commands
+from fedjob_agent._commands import site_commands as agent_commands
 from fedjob_agent._commands.help import WITHOUT_COMMAND, group_by_task
-from fedjob_agent._commands.site_commands import federation as agent_commands
 from fedjob_agent._dialog.options import named_path
 from fedjob_agent._member.mandated import with_mandate
 from fedjob_agent._offer import commands as offer_commands

@@ -8,12 +8,12 @@ import pandas as pd
 import pytest
 
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client._policy.cohort_state import COHORT_FILE, check_cohort, read_state
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_workloads._tables.cohort import changes
 from fedjob_workloads._tables.cohort.missing_shares import rounded_share
 from fedjob_workloads._tables.cohort.orders import source_of
 from fedjob_workloads._tables.cohort.source import SourceTable
-from fedjob_workloads._tables.cohort.state import COHORT_FILE, check_cohort, read_state
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table
 from fedjob_workloads._tables.strict.history import RowHistory

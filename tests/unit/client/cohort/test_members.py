@@ -2,11 +2,11 @@
 
 import pytest
 
+from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client._policy.job_data import site_data
 from fedjob_client._policy.job_policy import JobPolicy
 from fedjob_client._policy.mandate import Mandate, ProjectMandate
 from fedjob_client.errors import RefusedError
-from fedjob_workloads._tables.cohort.state import COHORT_FILE
 from tests.unit.client.cohort.clinic import Clinic, project
 from tests.unit.client.policy.strict_member import study
 

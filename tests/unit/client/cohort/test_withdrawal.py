@@ -7,9 +7,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedjob_client._policy.cohort_state import COHORT_FILE, check_cohort
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_workloads._tables.cohort import changes
-from fedjob_workloads._tables.cohort.state import COHORT_FILE, check_cohort
 from tests.unit.client.cohort.clinic import LATER, Clinic, patients
 
 ID = "zebra-1-7"

@@ -13,8 +13,9 @@ from pydantic import Field
 
 from fedjob_client.data.dataset import Source
 from fedjob_client.errors import DataError
+from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
 from fedjob_protocol.declaration import built_in, either
-from fedjob_workloads._tables.reading.options import Cell, Cells, ColumnRule, FileFormat, Spelt
+from fedjob_workloads._tables.reading.options import FileFormat
 
 TableClasses: TypeAlias = Annotated[
     Annotated[int, Field(ge=2, le=1000, strict=True)] | Annotated[Cells, Field(min_length=2, max_length=1000)] | None,

@@ -15,11 +15,11 @@ from pydantic import Field
 
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.reading.options import Wanted
-from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 
 class StrictTerms(Message):

@@ -9,11 +9,11 @@ from typing import Annotated, Any, Literal, Self, TypeAlias
 
 from pydantic import BeforeValidator, Field, StrictBool, model_validator
 
+from fedjob_protocol._tables.column_rule import Cells, ColumnRule
+from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.keys import is_number, name_key, short_answers, spelling, value_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_LEVELS, Kind
 from fedjob_protocol.wire import Name
-from fedjob_workloads._tables.reading.options import Cells, ColumnRule
-from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 
 def _text(cell: Any) -> Any:

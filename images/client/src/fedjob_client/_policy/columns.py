@@ -13,10 +13,10 @@ from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format, set_parameters
 from fedjob_client._policy.policy import SiteData, SitePolicy
 from fedjob_protocol._privacy.secure_api import digest_of
+from fedjob_protocol._tables.column_rule import ColumnRule
+from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE, Kind
-from fedjob_workloads._tables.reading.options import ColumnRule
-from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:

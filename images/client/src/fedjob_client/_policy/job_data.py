@@ -11,6 +11,7 @@ from typing import Any, Final
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client._datasets.parameters import read_parameters
+from fedjob_client._policy.cohort_state import COHORT_FILE, definition_of, read_state
 from fedjob_client._policy.columns import column_terms, rule_digests
 from fedjob_client._policy.examples import ExampleOffer, class_names, example_parameters
 from fedjob_client._policy.job_columns import check_named
@@ -39,7 +40,6 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.cohort.state import COHORT_FILE, definition_of, read_state
 
 _FILE_LAYOUT: Final = frozenset({"columns", "delimiter", "decimal", "encoding"})
 """Parameters that a site keeps to itself: it compares the rows of all jobs, so it reads them in one way."""

@@ -16,11 +16,11 @@ from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._policy.data_rules import RECORD_RULE
 from fedjob_protocol._policy.rules import Stage, objections
+from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.reading.terms import ColumnTerms
 
 RULE: Final = RECORD_RULE
 FREE_PARAMETERS: Final = frozenset({"classWeights"})

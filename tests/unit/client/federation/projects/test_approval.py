@@ -8,9 +8,9 @@ from fedjob_agent._approval import commands
 from fedjob_agent._projects import ending, review
 from fedjob_agent._projects.consent import changes
 from fedjob_agent._projects.desk import ProjectDesk
+from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import SettingsError
-from fedjob_workloads._tables.cohort.state import COHORT_FILE
 from tests.unit.client.federation.approval.hospital import COLUMNS, SECURE, SITES, an_analysis
 from tests.unit.client.federation.projects.site import KEYS, NAME, a_project
 

@@ -7,7 +7,7 @@ import pytest
 from fedjob_agent._page.history import events
 from fedjob_agent._projects.desk import ProjectDesk
 from fedjob_agent._state.audit import AuditReader
-from fedjob_workloads._tables.cohort.state import read_state
+from fedjob_client._policy.cohort_state import read_state
 from tests.unit.client.federation.projects.site import NAME, a_project
 
 

@@ -24,6 +24,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._tables.clearance import Clearance
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.consent.fits import fits_of
@@ -48,7 +49,6 @@ from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.formula.sites import leaves_out
 from fedjob_workloads._tables.formula.tree import SITE, Node
 from fedjob_workloads._tables.pooled.refusals import dominated
-from fedjob_workloads._tables.reading.options import Cell
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.cells import is_binary
 

@@ -12,6 +12,13 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._policy.cohort_state import (
+    CohortDefinition,
+    PatientKeys,
+    definition_of,
+    read_forgotten,
+    read_state,
+)
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import count_patients
@@ -20,13 +27,6 @@ from fedjob_workloads._tables.cohort.analyses import SentSums, sent_sums
 from fedjob_workloads._tables.cohort.freezing import Candidate, candidate_of, selected, value_hashes, with_state
 from fedjob_workloads._tables.cohort.orders import FreezeOrder
 from fedjob_workloads._tables.cohort.source import SourceTable, cohort_keys, numbered, whole_patients
-from fedjob_workloads._tables.cohort.state import (
-    CohortDefinition,
-    PatientKeys,
-    definition_of,
-    read_forgotten,
-    read_state,
-)
 from fedjob_workloads._tables.reading.frozen import Cohort, load_cohort, store_cohort
 
 MAX_CHANGED_SHARE: Final = 0.1

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import numpy as np
 
+from fedjob_client._policy.cohort_state import epoch_of
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._federation.projects import Project
-from fedjob_workloads._tables.cohort.state import epoch_of
 from fedjob_workloads._tables.pooled.ledger import Ledger
 from fedjob_workloads._tables.pooled.withdrawal import hiding_set
 from fedjob_workloads._tables.reading.frozen import Cohort

@@ -15,14 +15,7 @@ from filelock import FileLock
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.reader_process import ask_reader
-from fedjob_client._policy.columns import rule_digests
-from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import DataError
-from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._storage.durable import replacing
-from fedjob_protocol.config import ONE_THREAD
-from fedjob_workloads._tables.cohort.orders import CohortOrder, CohortOutcome, ForgetOrder, FreezeOrder, source_of
-from fedjob_workloads._tables.cohort.state import (
+from fedjob_client._policy.cohort_state import (
     COHORT_FILE,
     STATE_ENTRY,
     CohortState,
@@ -31,6 +24,13 @@ from fedjob_workloads._tables.cohort.state import (
     read_state,
     write_forgotten,
 )
+from fedjob_client._policy.columns import rule_digests
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.errors import DataError
+from fedjob_protocol._federation.projects import Project
+from fedjob_protocol._storage.durable import replacing
+from fedjob_protocol.config import ONE_THREAD
+from fedjob_workloads._tables.cohort.orders import CohortOrder, CohortOutcome, ForgetOrder, FreezeOrder, source_of
 
 CHANGE_SECONDS: Final = 1800.0
 

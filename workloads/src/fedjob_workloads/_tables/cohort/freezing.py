@@ -15,6 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from fedjob_client._datasets.hashing import keys_of
+from fedjob_client._policy.cohort_state import CohortFlow, CohortState, definition_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import count_patients
@@ -24,7 +25,6 @@ from fedjob_workloads._tables.cohort.analyses import rows_in_subset
 from fedjob_workloads._tables.cohort.missing_shares import rounded_share
 from fedjob_workloads._tables.cohort.orders import FreezeOrder
 from fedjob_workloads._tables.cohort.source import SourceTable
-from fedjob_workloads._tables.cohort.state import CohortFlow, CohortState, definition_of
 from fedjob_workloads._tables.reading.frozen import Cohort
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.cells import gaps

@@ -14,6 +14,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.hashing import key_of
+from fedjob_client._policy.cohort_state import PatientKeys
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
@@ -22,7 +23,6 @@ from fedjob_protocol._tables.keys import folded, is_number, key_among, name_key,
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._tables.cohort.freezing import value_hashes
 from fedjob_workloads._tables.cohort.source import SourceTable, cohort_keys, hashes, whole_patients
-from fedjob_workloads._tables.cohort.state import PatientKeys
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.frozen import Cohort
 from fedjob_workloads._tables.reading.roles import _normalized_id

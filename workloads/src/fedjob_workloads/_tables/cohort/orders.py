@@ -6,13 +6,13 @@ from typing import Any
 from pydantic import Field
 
 from fedjob_client._datasets.offer import Offer
+from fedjob_client._policy.cohort_state import CohortState, definition_of
 from fedjob_client._policy.job_data import site_offer_terms
 from fedjob_client._policy.offers import CSV, declared_format
 from fedjob_client._policy.policy import SitePolicy, query_of
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.cohort.state import CohortState, definition_of
 
 
 class CohortSource(Message):

@@ -13,12 +13,12 @@ import numpy as np
 from fedjob_agent._policy.data_files import file_version
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
+from fedjob_client._policy.cohort_state import PatientKeys
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.cohort.orders import CohortSource
-from fedjob_workloads._tables.cohort.state import PatientKeys
 from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.frozen import Cohort, CohortOrigin
 from fedjob_workloads._tables.reading.grid import Grid

@@ -15,6 +15,13 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._policy.cohort_state import (
+    COHORT_FILE,
+    PendingWithdrawal,
+    read_forgotten,
+    read_state,
+    write_forgotten,
+)
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError, DataError
 from fedjob_protocol._numerics.patients import count_patients
@@ -23,13 +30,6 @@ from fedjob_workloads._tables.cohort.freezing import with_state
 from fedjob_workloads._tables.cohort.lookup import find_patient
 from fedjob_workloads._tables.cohort.orders import CohortOutcome, ForgetOrder, Removal
 from fedjob_workloads._tables.cohort.source import SourceTable, cohort_keys
-from fedjob_workloads._tables.cohort.state import (
-    COHORT_FILE,
-    PendingWithdrawal,
-    read_forgotten,
-    read_state,
-    write_forgotten,
-)
 from fedjob_workloads._tables.reading.frozen import Cohort, load_cohort, store_cohort
 
 PAUSE: Final = "a patient has withdrawn, and the difference between earlier and new results could show that patient"

@@ -16,6 +16,7 @@ import numpy as np
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import key_among, name_key, spelling, value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.csv.guard import CsvGuard
@@ -25,7 +26,7 @@ from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.header import NUMERAL
 from fedjob_workloads._tables.reading.identifying import refuse_identifying
-from fedjob_workloads._tables.reading.options import Cell, FileFormat, Wanted
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.roles import by_patient, is_repeated, means_person, patient_keys, place_of
 from fedjob_workloads._tables.reading.user_ids import user_keys
 

@@ -8,8 +8,9 @@ from typing import Annotated, TypeAlias
 
 from pydantic import Field
 
+from fedjob_protocol._tables.column_rule import Cell, Cells
 from fedjob_workloads._tables.data_set import TableClasses
-from fedjob_workloads._tables.reading.options import Cell, Cells, FileFormat
+from fedjob_workloads._tables.reading.options import FileFormat
 
 ColumnName: TypeAlias = Cell | None
 

@@ -23,6 +23,7 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import GAPS, name_key, near_names, value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.media.example_parameters import ExampleParameters
@@ -33,7 +34,7 @@ from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, distinct, is_text
 from fedjob_workloads._tables.reading.limits import MAX_CELL_BYTES
 from fedjob_workloads._tables.reading.objects import text_of
-from fedjob_workloads._tables.reading.options import Cell, Wanted
+from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import interpreted
 from fedjob_workloads._tables.reading.recoding import recoded
 from fedjob_workloads._tables.reading.split_column import GivenSplit, given_split

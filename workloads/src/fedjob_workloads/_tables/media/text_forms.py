@@ -12,6 +12,7 @@ from typing import Any, Final, Protocol, TypeAlias
 
 from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_workloads._tables.media.chat_messages import (
     Chat,
     NoExampleError,
@@ -23,7 +24,6 @@ from fedjob_workloads._tables.media.chat_messages import (
 from fedjob_workloads._tables.media.json_lines import JsonLines
 from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.reading.objects import text_of
-from fedjob_workloads._tables.reading.options import Cell
 
 Example: TypeAlias = str | PromptAnswer | Chat
 

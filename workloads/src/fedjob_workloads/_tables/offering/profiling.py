@@ -38,6 +38,7 @@ from fedjob_protocol._numerics.patients import (
     patients_by_code,
     patients_of,
 )
+from fedjob_protocol._tables.column_terms import MAX_LISTED, ColumnTerms
 from fedjob_protocol._tables.keys import folded, key_among, name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES, MAX_COLUMNS, NO, UNUSABLE, YES, Kind
 from fedjob_protocol.config import DataConfig
@@ -65,7 +66,6 @@ from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.recoding import recoded
 from fedjob_workloads._tables.reading.split_column import given_split
 from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.reading.terms import MAX_LISTED, ColumnTerms
 from fedjob_workloads._tables.site.cells import gaps
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.missing_codes import missing_codes

@@ -11,6 +11,7 @@ In either case, nothing leaves once the cohort has changed.
 from pathlib import Path
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.cohort_state import check_cohort
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError
@@ -18,7 +19,6 @@ from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._statistics.screening import SCREENING_PURPOSES, is_screened
 from fedjob_protocol._steps.api import StepTask
-from fedjob_workloads._tables.cohort.state import check_cohort
 from fedjob_workloads._tables.project.screening import SiteScreening
 
 

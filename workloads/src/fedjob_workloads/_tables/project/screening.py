@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._policy.cohort_state import check_cohort, epoch_of
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.project_history import LedgerEntry, ProjectHistory, stored_safely
 from fedjob_client.errors import RefusedError
@@ -21,7 +22,6 @@ from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol.wire import MAX_MESSAGE, Answer
-from fedjob_workloads._tables.cohort.state import check_cohort, epoch_of
 from fedjob_workloads._tables.pooled.exchange import Verdict
 from fedjob_workloads._tables.pooled.judge import judge
 from fedjob_workloads._tables.pooled.ledger import Ledger

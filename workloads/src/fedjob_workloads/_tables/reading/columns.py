@@ -22,6 +22,7 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import (
     patients_by_code,
 )
+from fedjob_protocol._tables.column_rule import ColumnRule
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import GAPS, key_among, name_key, short_answers, spelling, value_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
@@ -31,7 +32,7 @@ from fedjob_workloads._tables.reading.gaps import _TAGGED_GAPS
 from fedjob_workloads._tables.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_workloads._tables.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_workloads._tables.reading.numerals import Numerals, are_numerals
-from fedjob_workloads._tables.reading.options import ColumnRule, FileFormat
+from fedjob_workloads._tables.reading.options import FileFormat
 from fedjob_workloads._tables.reading.table import Column
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS

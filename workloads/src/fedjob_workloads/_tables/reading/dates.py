@@ -16,9 +16,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.column_rule import ColumnRule
 from fedjob_protocol._tables.keys import folded
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, as_numpy, distinct
-from fedjob_workloads._tables.reading.options import ColumnRule
 
 DAY_SECONDS: Final = 86_400
 SERIALS: Final = {

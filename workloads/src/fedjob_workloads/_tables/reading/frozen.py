@@ -14,18 +14,18 @@ from zipfile import ZipFile
 
 import numpy as np
 
+from fedjob_client._policy.cohort_state import COHORT_FILE, STATE_ENTRY, CohortState, PatientKeys, opened_cohort
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._storage.durable import replacing
+from fedjob_protocol._tables.column_terms import CONTENTS
 from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_protocol._tables.summary import YES, Kind
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._tables.cohort.state import COHORT_FILE, STATE_ENTRY, CohortState, PatientKeys, opened_cohort
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.split_column import GivenSplit
 from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.reading.terms import CONTENTS
 
 _Key = TypeVar("_Key")
 

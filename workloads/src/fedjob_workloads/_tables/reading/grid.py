@@ -14,10 +14,11 @@ import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
+from fedjob_protocol._tables.column_rule import ColumnRule
 from fedjob_protocol._tables.keys import name_key, spelling
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.reading.limits import MAX_CELL_BYTES, MAX_ROWS, check_limit
-from fedjob_workloads._tables.reading.options import ColumnRule, FileFormat
+from fedjob_workloads._tables.reading.options import FileFormat
 
 Arrow: TypeAlias = Any
 """An array of pyarrow, which ships no types."""

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from fedjob_client.errors import DataError, RefusedError
+from fedjob_protocol._tables.column_terms import MAX_LISTED
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
 from fedjob_workloads._tables.reading.columns import Columns
@@ -21,7 +22,6 @@ from fedjob_workloads._tables.reading.kinds import kind_by_variety
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.personal import identifies_patients, stand_ins
 from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.reading.terms import MAX_LISTED
 
 _IDENTIFYING_CONTENTS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text"}
 

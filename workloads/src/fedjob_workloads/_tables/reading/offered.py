@@ -16,12 +16,12 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import patients_by_value, patients_of
+from fedjob_protocol._tables.column_terms import CONTENTS, ColumnTerms
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid
 from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.reading.terms import CONTENTS, ColumnTerms
 
 _log = logging.getLogger(__name__)
 

@@ -13,10 +13,10 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.column_terms import MAX_LISTED
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.reading.kinds import _PERSON, _words
 from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.reading.terms import MAX_LISTED
 
 MAX_CODES: Final = 12
 """The most distinct values with which a column of numbers counts as codes, and not as measurements."""

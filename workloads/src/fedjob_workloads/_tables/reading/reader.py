@@ -15,12 +15,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
-from fedjob_workloads._tables.cohort.state import COHORT_FILE
 from fedjob_workloads._tables.reading.frozen import read_frozen
 from fedjob_workloads._tables.reading.limits import check_limit
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted

@@ -21,13 +21,14 @@ import pyarrow.compute as pc
 
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.column_rule import Cell, ColumnRule
 from fedjob_protocol._tables.keys import GAPS, folded, is_number, key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind
 from fedjob_workloads._tables.reading.codes import as_code, has_verbatim_codes, two_spellings_error
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_workloads._tables.reading.objects import _without_mark, cells_of
-from fedjob_workloads._tables.reading.options import Cell, ColumnRule, FileFormat, Wanted
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 
 _SHARES: Final = {"Limit": 1.0, "Half": 0.5, "Sqrt2": math.sqrt(0.5), "Zero": 0.0, "Missing": math.nan}
 """By the choice for ``below`` or ``above``: the share of the limit that a cell such as ``<0.5`` becomes."""

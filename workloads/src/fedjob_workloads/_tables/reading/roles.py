@@ -19,13 +19,13 @@ from fedjob_client._datasets.hashing import keys_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import has_repeats
+from fedjob_protocol._tables.column_terms import MAX_LISTED
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid, distinct, is_text
 from fedjob_workloads._tables.reading.kinds import _NUMBERED, _PATIENT_INDEX, _PERSON, _words
 from fedjob_workloads._tables.reading.options import FileFormat
 from fedjob_workloads._tables.reading.split_column import Side, is_split_column, side_of
-from fedjob_workloads._tables.reading.terms import MAX_LISTED
 from fedjob_workloads._tables.reading.unnamed_ids import NEARLY_ALL, possible_id, unnamed_id
 
 MAX_WITHOUT_ID: Final = 0.1

@@ -7,9 +7,9 @@ by their keys. Several fields are set only if the caller has asked for them in i
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from fedjob_client._policy.cohort_state import CohortFlow
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.cohort.state import CohortFlow
 from fedjob_workloads._tables.reading.split_column import GivenSplit
 
 

@@ -19,13 +19,13 @@ from typing import Final
 import numpy as np
 
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.column_terms import MAX_LISTED
 from fedjob_protocol._tables.keys import GAPS
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.kinds import _DATE, _DATED, _OCCASION, _words
 from fedjob_workloads._tables.reading.options import FileFormat
 from fedjob_workloads._tables.reading.personal import _BIRTH, _CONTACT, _NAME, are_compact_dates
-from fedjob_workloads._tables.reading.terms import MAX_LISTED
 
 NEARLY_ALL: Final = 0.9
 _SAMPLE_ROWS: Final = 20_000

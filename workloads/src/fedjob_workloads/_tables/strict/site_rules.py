@@ -14,6 +14,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, offer_of
+from fedjob_client._policy.cohort_state import definition_of
 from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
 from fedjob_client._policy.offers import CSV
 from fedjob_client._policy.policy import Allowance, SiteData, SitePolicy, query_of
@@ -29,7 +30,6 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.cohort.state import definition_of
 from fedjob_workloads._tables.csv.table import _rows
 from fedjob_workloads._tables.reading.options import format_among
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
@@ -42,7 +42,7 @@ from fedjob_workloads._tables.strict.used_rows import used_rows
 from fedjob_workloads._tables.strict.whole_file import WholeFile, _codes, of_examples, read_whole
 
 if TYPE_CHECKING:
-    from fedjob_workloads._tables.reading.options import Cell
+    from fedjob_protocol._tables.column_rule import Cell
 
 
 def guard_rows(

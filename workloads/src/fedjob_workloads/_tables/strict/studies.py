@@ -14,9 +14,9 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
+from fedjob_client._policy.cohort_state import CohortDefinition
 from fedjob_protocol._privacy.secure_api import digest_of
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._tables.cohort.state import CohortDefinition
 from fedjob_workloads._tables.formula.tree import column
 
 FILE: Final = "_used_rows.sqlite"

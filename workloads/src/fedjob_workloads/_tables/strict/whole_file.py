@@ -16,15 +16,16 @@ from xxhash import xxh3_64_intdigest
 
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
+from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import is_number, name_key
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.cohort.state import COHORT_FILE
 from fedjob_workloads._tables.reading.frozen import Cohort, load_cohort
-from fedjob_workloads._tables.reading.options import Cell, FileFormat, Wanted
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.table import Column
 

@@ -9,11 +9,11 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, Outcome
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.reading.options import Cell
 
 
 def table_settings(config: DataConfig) -> TableParameters:

@@ -10,11 +10,12 @@ from pathlib import Path
 
 from fedjob_client._datasets.offer import Offer
 from fedjob_client.errors import ColumnError, SettingsError
+from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES, Design, Kind, Outcome
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.reading.options import Cell, Wanted
+from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
 from fedjob_workloads._tables.reading.split_column import RESERVED_NOTE
 from fedjob_workloads._tables.reading.table import Column, Table

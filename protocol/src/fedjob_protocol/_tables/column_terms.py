@@ -1,7 +1,6 @@
 """The statement of a site's policy about one column in its ``offer``: kind, unit and categories.
 
-A coordinator drafts jobs from these statements, so the reader refuses a file that contradicts them. This module must
-not import NumPy, since the site's policy imports it.
+A coordinator drafts jobs from these statements, so the reader refuses a file that contradicts them.
 """
 
 from collections.abc import Mapping
