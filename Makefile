@@ -62,8 +62,7 @@ CPU_PLATFORMS := linux/amd64,linux/arm64
 CONDA_PLATFORMS := $(if $(wildcard requirements/image-client-torch-cpu.arm64.conda),$(CPU_PLATFORMS),linux/amd64)
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
-GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py workloads/src/fedjob_workloads/_studies/schemas/family_table.py \
-  crds charts/fedjob/files dist
+GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py crds charts/fedjob/files dist
 PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
 # Numba's last wheels for Intel Macs are for Python 3.13.
 INTEL_MAC := $(filter Darwin-x86_64,$(shell uname -s)-$(shell uname -m))

@@ -14,7 +14,7 @@ from typing import Final
 from generator.algorithms import algorithms
 from generator.audit_log import audit_log
 from generator.board import board
-from generator.built_in import built_in, family_table
+from generator.built_in import built_in
 from generator.codes import errors, reasons
 from generator.combinations import combinations
 from generator.commands import command_line
@@ -39,7 +39,6 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 
 FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
     {
-        "workloads/src/fedjob_workloads/_studies/schemas/family_table.py": family_table,
         "protocol/src/fedjob_protocol/_registry/builtin.py": built_in,
         f"crds/{CRD_NAME}.yaml": custom_resource_definition,
         f"charts/fedjob/files/{CRD_NAME}.yaml": custom_resource_definition,

@@ -44,20 +44,10 @@ HEAD: Final = '''"""Names and parameters of the built-in strategies, models and 
 Made by `make generate` from the classes and functions marked with `fedjob_protocol.declaration.built_in`: change those.
 """
 '''
-FAMILIES_HEAD: Final = '''"""The traits of each family of regressions, which a study may name as its ``model``.
-
-Made by `make generate` from the attribute ``traits`` of each family's class: change that.
-"""
-
-from collections.abc import Mapping
-from typing import Final
-
-from fedjob_protocol._tables.summary import Outcome
-from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod
-
-'''
-TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {ROWS}
-"""Parameters, and ``module:name`` of the implementation."""
+NOT_COPIED: Final = "fedjob_workloads._studies."
+"""Its parameters need the parser of formulas, so they are imported when a job asks for them."""
+TABLE: Final = '''BUILT_IN: Final[Mapping[str, tuple[type[Message] | str, str]]] = {ROWS}
+"""The class of the parameters or its ``module:name``, and the ``module:name`` of the implementation."""
 
 
 def implementation(name: str) -> Any:
@@ -66,7 +56,7 @@ def implementation(name: str) -> Any:
 
 
 def _parameters(*names: str) -> Mapping[str, type[Message]]:
-    return {name: BUILT_IN[name][0] for name in names}
+    return ParameterClasses({name: BUILT_IN[name][0] for name in names})
 '''
 
 
@@ -105,14 +95,16 @@ def built_in() -> str:
     for table in TABLES:
         entries = sorted(_declared(table), key=lambda entry: entry[0].name)
         for declaration, place in entries:
-            parameters = declaration.parameters
-            rows.append(f'"{declaration.name}": ({parameters.__name__}, "{place}"),')
+            module, name = declaration.parameters.__module__, declaration.parameters.__name__
+            if module.startswith(NOT_COPIED):
+                name = f'"{module}:{name}"'
+            elif module.startswith(COPIED_FROM):
+                excerpt.add(import_module(module), name)
+            else:
+                excerpt.imports.add(f"from {module} import {name}\n")
+            rows.append(f'"{declaration.name}": ({name}, "{place}"),')
             if declaration.needs_path:
                 with_path.append(declaration.name)
-            if parameters.__module__.startswith(COPIED_FROM) and ".schemas." not in parameters.__module__:
-                excerpt.add(import_module(parameters.__module__), parameters.__name__)
-            else:
-                excerpt.imports.add(f"from {parameters.__module__} import {parameters.__name__}\n")
         names = tuple(declaration.name for declaration, _ in entries)
         tables.append(f"{table}: Final = _parameters{names}\n")
     excerpt.imports |= {
@@ -120,13 +112,15 @@ def built_in() -> str:
         "from pkgutil import resolve_name\n",
         "from typing import Any, Final\n",
         "from fedjob_protocol.algorithms import Traits\n",
-        "from fedjob_protocol.declaration import ModelTraits\n",
-        "from fedjob_workloads._studies.schemas.family_table import FAMILIES\n",
+        "from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod\n",
+        "from fedjob_protocol._registry.parameter_classes import ParameterClasses\n",
         "from fedjob_protocol._tables.summary import Outcome\n",
         "from fedjob_protocol.wire import Message\n",
     }
     tables.append(f"DATA_SETS_WITH_PATH: Final = frozenset({sorted(with_path)})\n")
     tables.append(f"TRAITS: Final[Mapping[str, Traits]] = {{{''.join(sorted(_traits()))}}}\n")
+    tables.append(f"FAMILIES: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_family_entries()))}}}\n")
+    tables.append('"""The families of regressions, which a study may name as its ``model``."""\n')
     tables.append(f"MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {{{''.join(sorted(_model_entries()))}}}\n")
     tables.append(f"WORKLOAD_OF_ALGORITHM: Final[Mapping[str, str]] = {_owners('STRATEGIES')}\n")
     tables.append(f"WORKLOAD_OF_MODEL: Final[Mapping[str, str]] = {_owners('MODELS')}\n")
@@ -134,14 +128,6 @@ def built_in() -> str:
     tables.append(f"WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {_workload_parts()}\n")
     parts = [HEAD, *sorted(excerpt.imports), *excerpt.texts.values(), TABLE.replace("ROWS", "".join(rows)), *tables]
     return _formatted("".join(parts))
-
-
-def family_table() -> str:
-    """Return the source of `_schemas.family_table`. The schemas cannot import the registry, which imports them."""
-    families = {name: traits for name, traits in _model_traits() if traits.is_regression}
-    families |= {declaration.name: resolve_name(place).traits for declaration, place in _declared("STUDY_FAMILIES")}
-    entries = "".join(f'"{name}": {_literal(families[name])},' for name in sorted(families))
-    return _formatted(f"{FAMILIES_HEAD}FAMILIES: Final[Mapping[str, ModelTraits]] = {{{entries}}}\n")
 
 
 def _traits() -> Iterator[str]:
@@ -168,6 +154,14 @@ def _model_traits() -> Iterator[tuple[str, ModelTraits]]:
             "gpu_library": "numba" if kind in LINKS else "torch" if kind in NETWORKS else None,
         }
         yield declaration.name, declared.model_copy(update=derived)
+
+
+def _family_entries() -> Iterator[str]:
+    """Yield an entry of a dict for each regression, including those that only studies have."""
+    families = {name: traits for name, traits in _model_traits() if traits.is_regression}
+    families |= {declaration.name: resolve_name(place).traits for declaration, place in _declared("STUDY_FAMILIES")}
+    for name, traits in families.items():
+        yield f'"{name}": {_literal(traits)},'
 
 
 def _model_entries() -> Iterator[str]:

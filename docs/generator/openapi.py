@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from pydantic.json_schema import models_json_schema
+
 from fedjob_aggregator._app import Settings as AggregatorSettings
 from fedjob_aggregator._app import create_app as create_aggregator
 from fedjob_aggregator._app import create_service
@@ -20,7 +22,9 @@ from fedjob_aggregator._federation.site_service import SiteService
 from fedjob_aggregator._federation.state import HubState, Timing
 from fedjob_client.app import create_app as create_client
 from fedjob_client.settings import Settings as ClientSettings
-from fedjob_protocol._http.application import Application
+from fedjob_protocol._http.application import SCHEMA_PATH, Application
+from fedjob_protocol.algorithms._results import WorkloadResult
+from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 def aggregator_api() -> str:
@@ -29,10 +33,22 @@ def aggregator_api() -> str:
         settings = AggregatorSettings(folder=Path(folder), sessions=True)
         service = create_service(settings, boot_id="documentation", wall_clock=_wall_clock)
         try:
-            return _document(create_aggregator(settings, service).openapi)
+            return _with_studies(create_aggregator(settings, service).openapi)
         finally:
             service.stop()
             service.store.close()
+
+
+def _with_studies(document: dict[str, Any]) -> str:
+    """Describe the results of studies, which the aggregator keeps without knowing their format."""
+    _, study = models_json_schema([(StudyResult, "validation")], ref_template=SCHEMA_PATH + "{model}")
+    schemas = document["components"]["schemas"]
+    del schemas[WorkloadResult.__name__]
+    for name, schema in study["$defs"].items():
+        if schemas.setdefault(name, schema) != schema:
+            raise SystemExit(f"the aggregator and the studies each have a message {name}; rename one")
+    document["components"]["schemas"] = dict(sorted(schemas.items()))
+    return _document(document).replace(SCHEMA_PATH + WorkloadResult.__name__, SCHEMA_PATH + StudyResult.__name__)
 
 
 def client_api() -> str:

@@ -34,7 +34,7 @@ CSV_SECTIONS: Final = {
 
 def report() -> str:
     """Return the page."""
-    keys = Keys("serialization", omitted=["StudyResult"])  # a study's report has that result in its other keys
+    keys = Keys("serialization", omitted=["WorkloadResult"])  # a study's report has that result in its other keys
     schema = keys.schema(Paper)
     schema["properties"].update(_extra_fields(keys))
     privacy_keys = codes(to_camel(field.name) for field in fields(Privacy))

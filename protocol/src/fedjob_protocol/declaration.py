@@ -19,6 +19,8 @@ from fedjob_protocol.wire import Message, Number, Whole
 
 ENTRY_POINTS: Final = "fedjob.strategies"
 """Group of entry points by which a package in the aggregator's environment provides strategies."""
+STUDY: Final = "Study"
+"""The name of the algorithm of studies, as stored jobs have it."""
 DECLARATION: Final = "__fedjob_declaration__"
 """Attribute that `built_in` sets."""
 

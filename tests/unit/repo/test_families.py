@@ -4,14 +4,14 @@ import ast
 
 import pytest
 
+from fedjob_protocol._registry.builtin import FAMILIES
 from fedjob_workloads._studies.regression.links import LINKS
 from fedjob_workloads._studies.schemas import families
-from fedjob_workloads._studies.schemas.family_table import FAMILIES
 from tests.support.repository import ROOT
 
 CONSTANTS = {name for name, value in vars(families).items() if isinstance(value, str) and value in FAMILIES}
 # The generated tables, and the lists of hand-written kernels, which cover models that are no families too.
-EXEMPT = ("family_table.py", "_registry/builtin.py", "/_cuda/", "vectorize", "_differential/dense.py")
+EXEMPT = ("_registry/builtin.py", "/_cuda/", "vectorize", "_differential/dense.py")
 
 
 def is_name(node):

@@ -15,7 +15,7 @@ from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.schemas.parameters import STUDY
+from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._tables.strict import studies
 
 

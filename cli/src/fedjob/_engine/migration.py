@@ -16,7 +16,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.job_folder import FORMAT, MANIFEST_FILE, FolderManifest, parse_manifest
 from fedjob_protocol._tables.fit import NEWTON
-from fedjob_workloads._studies.schemas.parameters import STUDY
+from fedjob_protocol.declaration import STUDY
 
 
 def check_movable(folder: RunFolder, job: FederatedJob) -> None:

@@ -24,9 +24,10 @@ from fedjob_protocol._tables.fit import NEWTON
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.declaration import STUDY
 from fedjob_protocol.wire import FreeForm, Identifier, Line, Message, Whole, is_absent
 from fedjob_workloads._studies.schemas.groups import named_groups
-from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.formula.tree import DerivedColumn, Node
 

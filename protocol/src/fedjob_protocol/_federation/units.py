@@ -19,7 +19,6 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_MESSAGE
-from fedjob_workloads._tables.formula.tree import FormulaError
 
 OUTCOME: Final = ("label", "time", "event")
 """The entries of ``data.parameters`` that name the columns of the outcome."""
@@ -60,7 +59,7 @@ def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
             if all(column.kind not in UNUSABLE for column in by_site.values()):  # no date, identifier or free text
                 usable.add(key)
         inputs = usable - listed_keys(config, "ignore")
-    with suppress(ValueError, FormulaError):  # the sites refuse a job that does not fit these columns
+    with suppress(ValueError):  # the sites refuse a job that does not fit these columns
         if chosen_by_workload := policy_of(config).column_use(config, inputs):  # as by a study's formula
             return set(chosen_by_workload.keys)
     return inputs | listed_keys(config, *OUTCOME)

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol, cast, runtime_checkable
 from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS, WORKLOAD_OF_ALGORITHM
 from fedjob_protocol.algorithms._traits import AVERAGING, Traits
 
-IN_SCHEMA: Final = {name: kind for name, kind in STRATEGIES.items() if name not in WORKLOAD_OF_ALGORITHM}
+IN_SCHEMA: Final = {name: STRATEGIES[name] for name in STRATEGIES if name not in WORKLOAD_OF_ALGORITHM}
 """The classes of the parameters that the CRD checks, by algorithm.
 
 The CRD has one type for each parameter's name, which also binds a user's strategy. So it leaves out the algorithms of

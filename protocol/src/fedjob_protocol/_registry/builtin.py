@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import Field, Strict, StrictBool, field_validator
 
+from fedjob_protocol._registry.parameter_classes import ParameterClasses
 from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import Outcome
@@ -18,16 +19,16 @@ from fedjob_protocol.declaration import (
     ComparingParameters,
     Decay,
     FlowerArithmetic,
+    Link,
     MeanParameters,
     ModelTraits,
     NoParameters,
     ServerLearningRate,
+    StudyMethod,
     either,
 )
 from fedjob_protocol.training import Precision
 from fedjob_protocol.wire import Message, Number, Sha256Digest, Whole, is_absent
-from fedjob_workloads._studies.schemas.family_table import FAMILIES
-from fedjob_workloads._studies.schemas.parameters import StudyParameters
 
 
 class TreeParameters(Message):
@@ -464,7 +465,7 @@ class TextsParameters(ExampleParameters):
     """An example with more characters fails the job."""
 
 
-BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
+BUILT_IN: Final[Mapping[str, tuple[type[Message] | str, str]]] = {
     "Boosting": (TreeParameters, "fedjob_workloads._trees.algorithm:Boosting"),
     "FedAdagrad": (FedAdagradParameters, "fedjob_protocol.strategies._adaptive:FedAdagrad"),
     "FedAdam": (AdaptiveParameters, "fedjob_protocol.strategies._adaptive:FedAdam"),
@@ -478,7 +479,10 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies._krum:MultiKrum"),
     "Newton": (NewtonParameters, "fedjob_protocol.strategies._newton:Newton"),
     "Scaffold": (ScaffoldParameters, "fedjob_protocol.strategies._scaffold:Scaffold"),
-    "Study": (StudyParameters, "fedjob_workloads._studies.algorithm:Study"),
+    "Study": (
+        "fedjob_workloads._studies.schemas.parameters:StudyParameters",
+        "fedjob_workloads._studies.algorithm:Study",
+    ),
     "TrimmedMean": (TrimmedMeanParameters, "fedjob_protocol.strategies._trimmed_mean:TrimmedMean"),
     "cnn": (CnnParameters, "fedjob_client._models.cnn:Cnn"),
     "cox": (NoParameters, "fedjob_client._models.cox:CoxRegression"),
@@ -506,7 +510,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message], str]]] = {
     "table": (TableParameters, "fedjob_workloads._tables.data_set:table"),
     "texts": (TextsParameters, "fedjob_workloads._tables.media.texts:texts"),
 }
-"""Parameters, and ``module:name`` of the implementation."""
+"""The class of the parameters or its ``module:name``, and the ``module:name`` of the implementation."""
 
 
 def implementation(name: str) -> Any:
@@ -515,7 +519,7 @@ def implementation(name: str) -> Any:
 
 
 def _parameters(*names: str) -> Mapping[str, type[Message]]:
-    return {name: BUILT_IN[name][0] for name in names}
+    return ParameterClasses({name: BUILT_IN[name][0] for name in names})
 
 
 STRATEGIES: Final = _parameters(
@@ -571,6 +575,104 @@ TRAITS: Final[Mapping[str, Traits]] = {
     "Study": Traits(trains=False, needs_all_sites=True, stops_itself=True),
     "TrimmedMean": Traits(has_site_code=False, reads_each_site=True),
 }
+FAMILIES: Final[Mapping[str, ModelTraits]] = {
+    "cox": ModelTraits(
+        title="Cox regression",
+        outcome=Outcome.SURVIVAL,
+        link=Link.CLOGLOG,
+        has_intercept=False,
+        has_baseline_hazard=True,
+        methods=(StudyMethod.EFFECTS, StudyMethod.VALIDATION, StudyMethod.PROPENSITY),
+        ratio="hazard ratio",
+        assumptions="It was stratified by site, with Efron's method for ties; proportional hazards were "
+        "assumed, not tested.",
+        is_regression=True,
+    ),
+    "finegray": ModelTraits(
+        title="Fine\u2013Gray regression",
+        link=Link.CLOGLOG,
+        has_intercept=False,
+        has_baseline_hazard=True,
+        models_subdistribution=True,
+        ratio="subdistribution hazard ratio",
+    ),
+    "linear": ModelTraits(
+        title="Linear regression",
+        outcome=Outcome.VALUES,
+        link=Link.IDENTITY,
+        has_identity_link=True,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.RANDOM_INTERCEPT,
+            StudyMethod.POOLING,
+        ),
+        has_dispersion=True,
+        learning_rate=0.01,
+        is_regression=True,
+        is_dense=True,
+        has_example_gradients=True,
+        gpu_library="numba",
+    ),
+    "logistic": ModelTraits(
+        title="Logistic regression",
+        is_binary=True,
+        link=Link.LOGIT,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.RANDOM_INTERCEPT,
+            StudyMethod.POOLING,
+        ),
+        ratio="odds ratio",
+        predictor="log odds",
+        is_regression=True,
+        is_dense=True,
+        has_example_gradients=True,
+        gpu_library="numba",
+    ),
+    "negbin": ModelTraits(
+        title="Negative binomial regression",
+        minimum=0.0,
+        is_count=True,
+        allows_overdispersion=True,
+        link=Link.LOG,
+        methods=(StudyMethod.EFFECTS, StudyMethod.SITE_INTERCEPTS),
+        ratio="rate ratio",
+        predictor="log rate",
+    ),
+    "ordinal": ModelTraits(
+        title="Proportional-odds regression",
+        link=Link.LOGIT,
+        has_intercept=False,
+        has_thresholds=True,
+        ratio="common odds ratio",
+    ),
+    "poisson": ModelTraits(
+        title="Poisson regression",
+        outcome=Outcome.VALUES,
+        minimum=0.0,
+        is_count=True,
+        link=Link.LOG,
+        methods=(
+            StudyMethod.EFFECTS,
+            StudyMethod.VALIDATION,
+            StudyMethod.PROPENSITY,
+            StudyMethod.SITE_INTERCEPTS,
+            StudyMethod.POOLING,
+        ),
+        ratio="rate ratio",
+        predictor="log rate",
+        learning_rate=0.01,
+        is_regression=True,
+        is_dense=True,
+    ),
+}
+"""The families of regressions, which a study may name as its ``model``."""
 MODEL_TRAITS: Final[Mapping[str, ModelTraits]] = {
     "cnn": ModelTraits(takes_images=True, gpu_library="torch"),
     "cox": FAMILIES["cox"],

@@ -22,7 +22,7 @@ from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._statistics.interface import EXAMPLES, Inquiry, Statistic, StatisticSite
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
-from fedjob_workloads._studies.schemas.parameters import STUDY
+from fedjob_protocol.declaration import STUDY
 
 SCREENING_PURPOSES: Final = frozenset({Purpose.SCREENING, *COUNTINGS})
 

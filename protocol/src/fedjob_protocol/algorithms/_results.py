@@ -1,16 +1,15 @@
 """The tables, curves and texts that `Algorithm.report` returns.
 
 The aggregator stores them in the record of a round, and the job's report shows them. The field ``kind`` tells them
-apart in JSON. `Result` also admits the results of a study, which stored records contain.
+apart in JSON. A `WorkloadResult` has a format of its own, which only its workload reads.
 """
 
 import math
 from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
-from pydantic import BeforeValidator, Field, model_validator
+from pydantic import BeforeValidator, ConfigDict, Field, SerializeAsAny, model_validator
 
-from fedjob_protocol.wire import Answer, Lines, Name, ShortText
-from fedjob_workloads._studies.schemas.result import StudyResult
+from fedjob_protocol.wire import Answer, Line, Lines, Name, ShortText
 
 MAX_RESULT_BYTES: Final = 512 << 10
 """The limit for all results of one step as JSON. Records are sent whole to the operator and to standby aggregators."""
@@ -62,4 +61,13 @@ class Text(Answer):
     text: Lines
 
 
-Result: TypeAlias = Annotated[Table | Curve | Text | StudyResult, Field(discriminator="kind")]
+class WorkloadResult(Answer):
+    """The result of a workload, which subclasses this. The engine stores and forwards the other fields unread."""
+
+    model_config = ConfigDict(extra="allow")
+
+    kind: Literal["Study"] = "Study"
+    title: Line = "Study"
+
+
+Result: TypeAlias = Annotated[Table | Curve | Text | SerializeAsAny[WorkloadResult], Field(discriminator="kind")]

@@ -1,8 +1,4 @@
-"""Checks of a fitted regression that the strategy Newton and the studies with a formula apply alike.
-
-They explain why a coefficient has no estimate, and decide when confounding by site deserves a warning.
-All run after a fit, on totals. This module defines no strategy.
-"""
+"""Explain why a coefficient has no estimate, alike for the strategy Newton and for studies."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -12,12 +8,9 @@ import numpy as np
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._tables.preparation import INTERCEPT
-from fedjob_workloads._studies.schemas.result import Effect
 
 SEPARATED: Final = "it predicts the outcome of some rows perfectly, as in a group without events (separation)"
 """The reason of a coefficient whose likelihood has its maximum at infinity."""
-LARGE_CHANGE: Final = 0.2
-"""The share by which an estimate changes much, if the change is also more than its standard error."""
 
 
 def aliasing_reasons(names: Sequence[str], directions: Floats, causes: Floats) -> dict[int, str]:
@@ -37,18 +30,3 @@ def aliasing_reasons(names: Sequence[str], directions: Floats, causes: Floats) -
         else:
             reasons[position] = "it does not vary among the rows that are compared"
     return reasons
-
-
-def changes_much(pooled: Effect, within: Effect) -> bool:
-    """Return whether an estimate within sites differs much from the one that leaves out the site."""
-    if within.estimate is None or pooled.estimate is None:
-        return False
-    pooled_error = pooled.standard_error or 0.0
-    within_error = within.standard_error or 0.0
-    # Hausman's test: the variance of a change by chance alone is the difference of the two variances. It is large for
-    # a variable that mostly differs between sites. If the sites explain much of the outcome, the error within them is
-    # the smaller one. Then every variable changes by chance, even in a randomised trial, so more evidence is needed.
-    critical_value = 2 if within_error > pooled_error else 3.5
-    error_of_change = abs(within_error**2 - pooled_error**2) ** 0.5
-    limit: float = max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, critical_value * error_of_change)
-    return abs(within.estimate - pooled.estimate) > limit

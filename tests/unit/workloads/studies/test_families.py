@@ -8,11 +8,11 @@ from numpy.testing import assert_allclose
 
 from fedjob_client.errors import DataError
 from fedjob_protocol._registry import builtin
+from fedjob_protocol._registry.builtin import FAMILIES
 from fedjob_protocol.declaration import Link, NoParameters, StudyMethod
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs
 from fedjob_workloads._studies.schemas.equation import stored_equation
-from fedjob_workloads._studies.schemas.family_table import FAMILIES
 from tests.unit.client.tables.test_families import Exponential
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import studied, trial

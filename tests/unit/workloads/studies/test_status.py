@@ -8,8 +8,9 @@ from fedjob_operator._core.diagnostics.status_warnings import with_warnings
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol.aggregator_api import FailedClient
-from fedjob_workloads._studies.schemas.result import StudyResult, site_level
+from fedjob_workloads._studies.schemas.result import StudyResult
 from tests.support.builders import CLUSTER, a_job, record, seen, settled
 
 

@@ -15,12 +15,12 @@ from typing_extensions import override
 
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, Channel, Result, Site, State, Totals
 from fedjob_protocol.algorithms._interface import derived
-from fedjob_protocol.declaration import built_in
+from fedjob_protocol.declaration import STUDY, built_in
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.rounds.gate import Gate
-from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.sections.order import SECTIONS
 from fedjob_workloads._tables.formula.tree import FormulaError
 

@@ -24,13 +24,14 @@ from fedjob_protocol._registry.builtin import STUDY_FAMILIES
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._studies.consent import rules, wording
 from fedjob_workloads._studies.consent.facts import facts_of_models
 from fedjob_workloads._studies.consent.fits import fits_of
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
 from fedjob_workloads._studies.schemas.families import COX
 from fedjob_workloads._studies.schemas.inputs import InputKind, study_inputs
-from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.formula.tree import SITE
 

@@ -22,7 +22,7 @@ from fedjob_workloads._studies.paper.spreadsheet import study_lines
 from fedjob_workloads._studies.paper.topic import RecordList
 from fedjob_workloads._studies.paper.webpage import study_page
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.schemas.result import StudyResult
+from fedjob_workloads._studies.schemas.result import study_result_in
 
 
 class StudyReport(WorkloadReport):
@@ -31,10 +31,9 @@ class StudyReport(WorkloadReport):
     @override
     def completed(self, report: Report, results: JobResults) -> Report:
         """Add the study's result, from the record of the last round, to the content that all reports share."""
-        for result in results.final.results or ():
-            if isinstance(result, StudyResult):
-                settings = StudyParameters.model_validate(results.job.spec.strategy.parameters)
-                return with_result(report, results, settings, result)
+        if result := study_result_in(results.final.results):
+            settings = StudyParameters.model_validate(results.job.spec.strategy.parameters)
+            return with_result(report, results, settings, result)
         return super().completed(report, results)
 
     @override

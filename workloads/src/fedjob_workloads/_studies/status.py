@@ -16,10 +16,11 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_indices, site_name
 from fedjob_operator._core.state.workload import WorkloadStatus
 from fedjob_protocol._codes.reasons import RAISED, Reason
+from fedjob_protocol._records.site_names import with_site_names
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._studies.plan.warnings import all_warnings
-from fedjob_workloads._studies.schemas.result import StudyResult, with_site_names
+from fedjob_workloads._studies.schemas.result import study_result_in
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
 STUDY_WARNING: Final = "Study"
@@ -34,10 +35,8 @@ class StudyStatus(WorkloadStatus):
 
     @override
     def result_warnings(self, job: FederatedJob, record: RoundRecord, limit: int, /) -> Iterator[JobWarning]:
-        lines: list[str] = []
-        for result in record.results or ():
-            if isinstance(result, StudyResult):
-                lines += all_warnings(result)
+        result = study_result_in(record.results)
+        lines = all_warnings(result) if result else []
         if len(lines) > limit:
             omitted = len(lines) - limit + 1  # the last place goes to the line that counts them
             lines[limit - 1 :] = [f"and {omitted} more, which `fedjob report` shows"]

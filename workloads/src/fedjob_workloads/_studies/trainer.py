@@ -14,6 +14,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._federation.projects import Project
+from fedjob_protocol._records.site_names import with_site_names
 from fedjob_protocol._statistics.interface import with_findings
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import MAX_NOTES, TableSurvey
@@ -27,7 +28,6 @@ from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
 from fedjob_workloads._studies.plan.warnings import all_warnings
-from fedjob_workloads._studies.schemas.result import with_site_names
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description, side_by_side
 from fedjob_workloads._studies.site.guard import StudyGuard

@@ -9,9 +9,9 @@ from collections.abc import Iterable
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.model_signature import Meaning, Witness, disagreement, witnesses
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.schemas.result import site_level
 
 
 class DisagreementError(AlgorithmError):
@@ -27,7 +27,6 @@ def agreed(last: RoundRecord | None, contributors: Iterable[Contribution]) -> tu
         signatures = [(witness.client, witness) for witness in last.meanings]
     by_client = sorted(contributors, key=lambda update: update.client)
     signatures += [(update.client, update.meaning) for update in by_client if update.meaning]
-    # site_level writes a placeholder for a site's name, such as "<site 3>".
     if message := disagreement(signatures, site_level):
         raise DisagreementError(message)
     return witnesses(signatures) or None

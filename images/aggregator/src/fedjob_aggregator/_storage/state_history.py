@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from fedjob_aggregator._storage.round_log import RoundLogFile
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol.aggregator_api import RoundRecord, StateMark, TrainingReport
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.schemas.result import site_level
 
 
 class StateLostError(AlgorithmError):

@@ -17,9 +17,9 @@ from fedjob_operator._core.state.observed import MAX_MESSAGE, PodRole
 from fedjob_protocol._codes.reasons import ENDS_JOB, Reason
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._records.model_signature import Meaning, disagreement
+from fedjob_protocol._records.site_names import with_site_names
 from fedjob_protocol._steps.api import ClientAnswer
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
-from fedjob_workloads._studies.schemas.result import with_site_names
 
 EVALUATOR: Final = -1
 """The index that stands for the evaluator among those of the clients."""

@@ -22,13 +22,15 @@ from typing import Any, Final, NamedTuple, Self
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.splines import natural_spline
-from fedjob_workloads._studies.schemas.result import Part, site_level, term_name
+from fedjob_workloads._studies.schemas.result import term_name
 from fedjob_workloads._tables.formula.functions import Levels, knots, source_column
 from fedjob_workloads._tables.formula.terms import Term, label
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
+from fedjob_workloads._tables.schemas.estimates import Part
 
 BLOCK_ROWS: Final = 16_384
 """The rows of the matrix that exist at a time."""

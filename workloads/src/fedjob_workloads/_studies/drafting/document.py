@@ -18,8 +18,9 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
+from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._studies.schemas.families import ORDINAL
-from fedjob_workloads._studies.schemas.parameters import STUDY, StudyParameters
+from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.formula.functions import is_form_of
 
 ROUNDS: Final = 1000

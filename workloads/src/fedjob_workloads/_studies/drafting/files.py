@@ -26,7 +26,7 @@ from fedjob_workloads._studies.drafting.groups import with_named_groups
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import in_model
-from fedjob_workloads._studies.schemas.result import StudyResult
+from fedjob_workloads._studies.schemas.result import StudyResult, study_result_in
 from fedjob_workloads._tables.drafting.declared_columns import (
     DECLARED_NOTE,
     level_names,
@@ -53,7 +53,7 @@ def draft_study(request: TablesRequest) -> Draft:
             notes += _declare_columns(document["spec"], rehearsal.survey, is_plan=bool(study.models))
         check_privacy(document)
         rehearsal = with_workload_errors(job, rehearsal)  # such as too few sites with rows for secure aggregation
-    if census := rehearsal.census:
+    if census := study_result_in([rehearsal.census]):
         notes = [*_census_notes(study, census, rehearsal.survey), *notes]
     return Draft(document, rehearsal, (*notes, *by_notes), is_private=privacy is not None)
 

@@ -19,7 +19,7 @@ from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates
 from fedjob_workloads._studies.rounds.task import Memory
-from fedjob_workloads._studies.schemas.result import Effect
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 ALIASED: Final = "it needs a coefficient that cannot be told apart from others, as if a group lacks an arm (collinear)"
 UNBOUNDED: Final = "it needs a coefficient without a finite estimate, as if a group has no events (separation)"

@@ -22,10 +22,10 @@ from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.effects.contrasts import Fitted
 from fedjob_workloads._studies.schemas.effects import EstimatedCurve, Spline, follows_from
-from fedjob_workloads._studies.schemas.result import Part
 from fedjob_workloads._tables.formula.functions import Levels, bound, knots, source_column
 from fedjob_workloads._tables.formula.terms import distinct, label
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.schemas.estimates import Part
 
 POINTS: Final = 41
 MAX_GROUPS: Final = 6

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.paper.by_arm import arm_table, fixed_variables, has_hidden
 from fedjob_workloads._studies.paper.by_site import site_table
@@ -26,7 +27,7 @@ from fedjob_workloads._studies.paper.passages import with_passages
 from fedjob_workloads._studies.paper.topic import Passage
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.schemas.result import StudyResult, Survival, TableOne, site_level
+from fedjob_workloads._studies.schemas.result import StudyResult, Survival, TableOne
 from fedjob_workloads._tables.formula.tree import SITE
 
 

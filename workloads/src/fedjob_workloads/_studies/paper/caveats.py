@@ -10,7 +10,7 @@ from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.result import Part
+from fedjob_workloads._tables.schemas.estimates import Part
 
 
 def caveats(words: Wording, report: Report) -> Iterator[str]:

@@ -16,8 +16,9 @@ from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.result import Coefficient as StoredCoefficient
-from fedjob_workloads._studies.schemas.result import Effect, Heterogeneity, Part, SiteEffect, StudyResult
+from fedjob_workloads._studies.schemas.result import Heterogeneity, SiteEffect, StudyResult
 from fedjob_workloads._tables.paper.coefficients import wald_figures
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 _HIDDEN_EFFECT: Final = Effect(reason=HIDDEN)
 _BISECTIONS: Final = 60

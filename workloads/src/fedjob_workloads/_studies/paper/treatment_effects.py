@@ -20,8 +20,8 @@ from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.exhibits import interval_text
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.effects import Comparison, TreatmentEffects
-from fedjob_workloads._studies.schemas.result import Effect
 from fedjob_workloads._tables.paper.coefficients import wald_figures
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 DIFFERENCE: Final = "difference"
 RATIO: Final = "ratio"

@@ -9,7 +9,7 @@ from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.propensity import Propensity
-from fedjob_workloads._studies.schemas.result import Part
+from fedjob_workloads._tables.schemas.estimates import Part
 
 
 def arm_levels(words: Wording, stored: Propensity) -> list[str]:

@@ -16,7 +16,7 @@ from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.splines import natural_spline
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.regression.links import link_of, risk_by_time
-from fedjob_workloads._studies.schemas.equation import Baseline, Equation, EquationVariable
+from fedjob_workloads._studies.schemas.equation import BaselineAtTime, Equation, EquationVariable
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._tables.formula.functions import knots
 from fedjob_workloads._tables.formula.parser import parse
@@ -83,7 +83,7 @@ class _NewRows:
                 total += summand.coefficient * product
         return total
 
-    def responses(self, predictors: Floats, baselines: Sequence[Baseline]) -> dict[str, Any]:
+    def responses(self, predictors: Floats, baselines: Sequence[BaselineAtTime]) -> dict[str, Any]:
         """Return the means, risks or probabilities, by the names of their columns."""
         model = self._equation.model
         family = family_traits(model)
@@ -152,7 +152,7 @@ class _NewRows:
         numbers = np.where(self.is_usable, numbers, 0.0)
         return natural_spline(numbers, knots(node)) if node.is_call("ns") else numbers[None]
 
-    def _risks(self, predictors: Floats, baseline: Baseline) -> Floats:
+    def _risks(self, predictors: Floats, baseline: BaselineAtTime) -> Floats:
         equation = self._equation
         strata = np.zeros(len(predictors))
         for variable in equation.strata:

@@ -17,7 +17,7 @@ from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.schemas.equation import (
-    Baseline,
+    BaselineAtTime,
     Equation,
     EquationInput,
     EquationVariable,
@@ -110,7 +110,7 @@ def _baseline_fields(view: View, fit: Memory) -> dict[str, Any]:
         has_events = stratum in hazard.timeline.strata
         by_stratum.append(hazard.cumulative(times, stratum).tolist() if has_events else [None] * len(times))
     by_time = zip(times.tolist(), *by_stratum, strict=True)
-    baselines = tuple(Baseline(time=time, hazards=tuple(hazards)) for time, *hazards in by_time)
+    baselines = tuple(BaselineAtTime(time=time, hazards=tuple(hazards)) for time, *hazards in by_time)
     return {"centre": hazard.centre, "baselines": baselines}
 
 

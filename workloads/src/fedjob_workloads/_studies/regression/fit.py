@@ -30,7 +30,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
-from fedjob_workloads._studies.schemas.result import Effect
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 NOT_CONVERGED: Final = f"the fit has not converged within {MAX_STEPS} steps"
 FEW_CLUSTERS: Final = 30

@@ -15,7 +15,8 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
-from fedjob_workloads._studies.schemas.result import Effect, Heterogeneity, Part, SiteEffect, term_name
+from fedjob_workloads._studies.schemas.result import Heterogeneity, SiteEffect, term_name
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 def meta_analysis(parts: tuple[Part, ...], sites: Sequence[SiteEffect]) -> Heterogeneity:

@@ -40,7 +40,7 @@ from fedjob_workloads._studies.regression.glm import START, PooledRate, site_int
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.result import Effect
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 NO_OVERDISPERSION: Final = "the counts vary no more than a Poisson model assumes"
 _LARGEST_PREDICTOR: Final = 45.0

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
+from fedjob_protocol._records.site_names import site_level
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import OUTCOME_CODES, Outcome, PlanOutcome, outcome_of, values_of
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.result import site_level
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
 

@@ -4,7 +4,6 @@ A study's *subset* is the condition that selects its rows, and its *inputs* are 
 which the survey does not compare. An *arm* is one level of the treatment, and a *gap* is a missing value. A *competing*
 event rules out the studied one.
 
-These schemas are in the protocol, and not with the studies' code, because manifests, messages and round logs contain
-them. So a field is never renamed, and the docstrings of their classes and fields appear in the generated references.
-These modules import ``_formula`` and the folders below it, and no NumPy. Start with `study_parameters`.
+Manifests, messages and round logs contain these schemas. So a field is never renamed, and the docstrings of classes and
+fields appear in the generated references. The operator loads them, so they import no NumPy. Start with `parameters`.
 """

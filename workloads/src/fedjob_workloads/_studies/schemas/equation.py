@@ -43,7 +43,7 @@ class Summand(Answer):
     """``None`` if it is infinite."""
 
 
-class Baseline(Answer):
+class BaselineAtTime(Answer):
     """The cumulative hazard until one time, of a row whose linear predictor is `Equation.centre`."""
 
     time: float
@@ -68,7 +68,7 @@ class Equation(Answer):
     classes: tuple[Line, ...] = ()
     """The levels of an ordinal outcome."""
     centre: float = 0.0
-    baselines: tuple[Baseline, ...] = ()
+    baselines: tuple[BaselineAtTime, ...] = ()
     no_baseline: Line | None = None
     """Why a model of times gives no risks."""
     reason: Line | None = None
@@ -80,7 +80,7 @@ class Equation(Answer):
     notes: tuple[Line, ...] = ()
     """The meaning and the limits of the predictions."""
 
-    def baselines_at(self, time: float | None) -> Sequence[Baseline]:
+    def baselines_at(self, time: float | None) -> Sequence[BaselineAtTime]:
         """Return the baseline at a time, or else at all times of the study; raise `FormulaError` if there is none."""
         if time is None:
             return self.baselines

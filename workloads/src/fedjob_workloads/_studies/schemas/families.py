@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from fedjob_protocol._registry.builtin import FAMILIES
 from fedjob_protocol.declaration import ModelTraits, StudyMethod
-from fedjob_workloads._studies.schemas.family_table import FAMILIES
 
 COX: Final = "cox"
 """The family of a formula with ``Surv()``. Results store this name for the model of Fine and Gray too."""

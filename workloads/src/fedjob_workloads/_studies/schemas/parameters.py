@@ -6,7 +6,7 @@ Each of its models resolves to the parameters of a study with one model.
 
 from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
-from typing import Any, ClassVar, Final, Self
+from typing import Any, ClassVar, Self
 
 from pydantic import (
     ValidationError,
@@ -15,12 +15,12 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
+from fedjob_protocol._registry.builtin import FAMILIES
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.schemas.borrowed import borrowed_variables
 from fedjob_workloads._studies.schemas.derived import Derived
 from fedjob_workloads._studies.schemas.effects import check_effect
 from fedjob_workloads._studies.schemas.families import ORDINAL, families_with, supports
-from fedjob_workloads._studies.schemas.family_table import FAMILIES
 from fedjob_workloads._studies.schemas.plan import (
     MAIN,
     OF_WHOLE_PLAN,
@@ -38,8 +38,6 @@ from fedjob_workloads._tables.formula.parser import parse, verified
 from fedjob_workloads._tables.formula.terms import Formula, expand
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.formula.unsupported import refusal_of_settings
-
-STUDY: Final = "Study"
 
 
 class StudyParameters(StudySettings):

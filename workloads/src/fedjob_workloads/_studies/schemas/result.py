@@ -8,34 +8,20 @@ that the sites use.
 *aliased* if its column follows from others.
 """
 
-import re
-from collections.abc import Callable, Sequence
-from typing import Final, Literal
+from collections.abc import Iterable, Sequence
+from typing import Literal
 
-from pydantic import Field
+from pydantic import ConfigDict, Field
 
 from fedjob_protocol._tables.preparation import INTERCEPT
+from fedjob_protocol.algorithms._results import Result, WorkloadResult
 from fedjob_protocol.wire import Answer, Line, is_absent
 from fedjob_workloads._studies.schemas.effects import Covariance, Spline, TreatmentEffects
 from fedjob_workloads._studies.schemas.equation import Equation
 from fedjob_workloads._studies.schemas.propensity import Propensity
 from fedjob_workloads._studies.schemas.survival import CompetingRisks, PeriodModel, SurvivalSummary
 from fedjob_workloads._studies.schemas.validation import Performance
-from fedjob_workloads._tables.schemas.estimates import Effect as Effect  # noqa: PLC0414 - exported
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest as HypothesisTest  # noqa: PLC0414 - exported
-from fedjob_workloads._tables.schemas.estimates import Part as Part  # noqa: PLC0414 - exported
-
-_SITE: Final = re.compile(r"<site (\d{1,7})>")
-
-
-def site_level(client: int) -> str:
-    """Return what stands for a site in levels and messages. An algorithm does not know the names of its sites."""
-    return f"<site {client}>"
-
-
-def with_site_names(text: str, name: Callable[[int], str]) -> str:
-    """Replace each `site_level` in a text."""
-    return _SITE.sub(lambda match: name(int(match[1])), text)
+from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
 
 
 def term_name(parts: Sequence[Part]) -> str:
@@ -215,8 +201,10 @@ class PlannedModel(Answer):
     reason: Line | None = None
 
 
-class StudyResult(Answer):
+class StudyResult(WorkloadResult):
     """All results of a study."""
+
+    model_config = ConfigDict(extra="ignore")
 
     kind: Literal["Study"] = "Study"
     title: Line = "Study"
@@ -251,3 +239,13 @@ class StudyResult(Answer):
     """The further models of a plan, in its order. The other fields describe the main model."""
     failure: Line | None = Field(default=None, exclude_if=is_absent)
     """The reason why the main model of a plan failed. It keeps its flow, and the sections that were finished."""
+
+
+def study_result_in(results: Iterable[Result | None] | None) -> StudyResult | None:
+    """Read the study's result among those of a record, which the engine has kept as plain data."""
+    for result in results or ():
+        if isinstance(result, StudyResult):  # computed in this process
+            return result
+        if isinstance(result, WorkloadResult):
+            return StudyResult.model_validate(result.model_dump(by_alias=True))
+    return None

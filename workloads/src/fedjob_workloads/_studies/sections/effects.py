@@ -25,7 +25,6 @@ from fedjob_workloads._studies.regression.links import link_of
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.schemas.effects import Comparison, EstimatedCurve, Modifier, TreatmentEffects
-from fedjob_workloads._studies.schemas.result import Effect, Part
 from fedjob_workloads._studies.sections.regression import MAIN, RegressionSection
 from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._studies.survival.cox import CoxModel
@@ -34,6 +33,7 @@ from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import source_column
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 class EffectsSection(Section):

@@ -10,13 +10,14 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol._tables.summary import MIN_CELL
 from fedjob_workloads._studies.design.model_matrix import Factor
 from fedjob_workloads._studies.rounds.census import withheld_gaps, withholds_eligible
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.schemas.outcomes import MANY_GAPS
-from fedjob_workloads._studies.schemas.result import Flow, site_level
+from fedjob_workloads._studies.schemas.result import Flow
 from fedjob_workloads._studies.sections.refusals import check_settled, unknown_words
 from fedjob_workloads._studies.survival.warnings import survival_warnings
 from fedjob_workloads._tables.formula.sites import names_sites

@@ -13,11 +13,12 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.distributions import ALPHA
+from fedjob_protocol._records.site_names import site_level
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.result import Heterogeneity, site_level, term_name
+from fedjob_workloads._studies.schemas.result import Heterogeneity, term_name
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._studies.sections.site_estimates import SiteEstimates, site_effect
 from fedjob_workloads._studies.sections.site_fit import site_design

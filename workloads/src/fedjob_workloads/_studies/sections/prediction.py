@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import FOR_SCORE_GROUPS
@@ -23,7 +24,6 @@ from fedjob_workloads._studies.prediction.risk_model import RiskModel, fitted_mo
 from fedjob_workloads._studies.prediction.without_site import AtSomeSites, ViewWithout
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section, View
-from fedjob_workloads._studies.schemas.result import site_level
 from fedjob_workloads._studies.schemas.validation import (
     APPARENT,
     EXTERNAL,

@@ -30,9 +30,10 @@ from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.warnings import regression_warnings
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import DESIGN, Section
-from fedjob_workloads._studies.schemas.result import Coefficient, Effect, HypothesisTest, Regression
+from fedjob_workloads._studies.schemas.result import Coefficient, Regression
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._tables.formula.terms import Term, label
+from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest
 
 MAIN: Final = "model"
 NULL: Final = "null"

@@ -29,8 +29,9 @@ from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
-from fedjob_workloads._studies.schemas.result import Effect, SiteEffect
+from fedjob_workloads._studies.schemas.result import SiteEffect
 from fedjob_workloads._studies.sections.site_fit import fit_alone
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 
 class _Status(IntEnum):

@@ -23,7 +23,7 @@ from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
-from fedjob_workloads._studies.schemas.result import HypothesisTest, Survival, SurvivalCurve
+from fedjob_workloads._studies.schemas.result import Survival, SurvivalCurve
 from fedjob_workloads._studies.schemas.survival_rules import varying_term
 from fedjob_workloads._studies.sections.refusals import UnsettledError
 from fedjob_workloads._studies.sections.regression import MAIN
@@ -39,6 +39,7 @@ from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LO
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 LIFE_TABLE: Final = "life-table"
 PROPORTIONALITY: Final = "proportionality"

@@ -20,9 +20,9 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
-from fedjob_workloads._studies.schemas.result import HypothesisTest
 from fedjob_workloads._studies.survival.likelihood import CoxLikelihood
 from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 GLOBAL: Final = "GLOBAL"
 """R's name for the test of all terms together."""

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
 
-from pydantic import Field
+from pydantic import Field, SerializeAsAny
 
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._files.folders import in_copy, trial_folder
@@ -29,10 +29,10 @@ from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
+from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.wire import Message
-from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
@@ -58,7 +58,7 @@ class Result(Message):
     survey: TableSurvey
     preparation: Preparation | None
     fit: Fit | None = None
-    census: StudyResult | None = None
+    census: SerializeAsAny[WorkloadResult] | None = None
     """A study's counts of its rows, from its first round."""
     proposals: dict[str, dict[str, str]] = Field(default={})
     """By client group: the columns that seem to be its ``group`` and its ``split``."""

@@ -5,13 +5,13 @@ A child process of the client program prints it as JSON. Drafts and ``fedjob sur
 
 from typing import Self
 
-from pydantic import Field
+from pydantic import Field, SerializeAsAny
 
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._studies.schemas.result import StudyResult
 
 
 class Rehearsal(Answer):
@@ -23,7 +23,7 @@ class Rehearsal(Answer):
     """The coding of columns and classes that the job would use."""
     fit: Fit | None = None
     """The result of Newton's method without a penalty, if it was asked for."""
-    census: StudyResult | None = None
+    census: SerializeAsAny[WorkloadResult] | None = None
     """The model and the row counts of a formula, without estimates."""
     proposals: dict[str, dict[str, str]] = Field(default={})
     """For each client group, the columns that seem to be its ``group`` (the patient) and its ``split``."""

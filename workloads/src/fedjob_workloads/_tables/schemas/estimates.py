@@ -1,8 +1,11 @@
 """The description and the estimate of a coefficient, which the stored results of all methods of a study share."""
 
-from typing import Literal
+from typing import Final, Literal
 
 from fedjob_protocol.wire import Answer, Line
+
+LARGE_CHANGE: Final = 0.2
+"""The share by which an estimate changes much, if the change is also more than its standard error."""
 
 
 class Part(Answer):
@@ -39,3 +42,18 @@ class HypothesisTest(Answer):
     degrees_of_freedom: int
     residual_degrees_of_freedom: int | None = None
     p: float
+
+
+def changes_much(pooled: Effect, within: Effect) -> bool:
+    """Return whether an estimate within sites differs much from the one that leaves out the site."""
+    if within.estimate is None or pooled.estimate is None:
+        return False
+    pooled_error = pooled.standard_error or 0.0
+    within_error = within.standard_error or 0.0
+    # Hausman's test: the variance of a change by chance alone is the difference of the two variances. It is large for
+    # a variable that mostly differs between sites. If the sites explain much of the outcome, the error within them is
+    # the smaller one. Then every variable changes by chance, even in a randomised trial, so more evidence is needed.
+    critical_value = 2 if within_error > pooled_error else 3.5
+    error_of_change = abs(within_error**2 - pooled_error**2) ** 0.5
+    limit: float = max(LARGE_CHANGE * abs(pooled.estimate), pooled_error, critical_value * error_of_change)
+    return abs(within.estimate - pooled.estimate) > limit

@@ -23,8 +23,8 @@ from fedjob_protocol._registry.workloads import part_of_job
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm, State
+from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.guard import TableGuard
@@ -38,7 +38,7 @@ class Rehearsal(NamedTuple):
     survey: TableSurvey
     preparation: Preparation | None
     """The encoding of rows; ``None`` if the job would fail."""
-    census: StudyResult | None = None
+    census: WorkloadResult | None = None
     """The numbers of rows that the job would use and leave out."""
 
 

@@ -20,7 +20,7 @@ from fedjob_workloads._studies.paper.treatment_effects import (
 )
 from fedjob_workloads._studies.paper.weighted_arms import arm_titles
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._studies.schemas.result import Effect
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 
 class AdjustedPoint(Answer):

@@ -20,7 +20,7 @@ from fedjob_workloads._studies.paper.weighted_arms import arm_titles, column_tit
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.propensity.balance import IMBALANCED
 from fedjob_workloads._studies.schemas.propensity import CovariateBalance, Propensity
-from fedjob_workloads._studies.schemas.result import StudyResult
+from fedjob_workloads._studies.schemas.result import study_result_in
 
 
 class BalanceRecord(Answer):
@@ -86,7 +86,8 @@ def shows_all_means(words: Wording, stored: Propensity, report: Paper) -> bool:
 
 
 def _has_main_rows(words: Wording) -> bool:
-    main = next(result for result in words.job_results.final.results or () if isinstance(result, StudyResult))
+    main = study_result_in(words.job_results.final.results)
+    assert main is not None
     own = words.result.flow
     return (own.eligible, own.analysed, own.missing) == (main.flow.eligible, main.flow.analysed, main.flow.missing)
 

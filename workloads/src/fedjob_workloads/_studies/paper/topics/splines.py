@@ -10,7 +10,7 @@ from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.treatment_effects import DIFFERENCE, plain_figures, ratio_figures
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.effects import EstimatedCurve, Spline
-from fedjob_workloads._studies.schemas.result import Effect
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 
 class SplinePoint(Answer):
