@@ -14,6 +14,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
+from fedjob_client._datasets.column_order import ColumnOrder
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.downloads import local_copy
 from fedjob_client._datasets.registry import load_dataset
@@ -26,7 +27,6 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
 from fedjob_protocol.config import CLAIM_FOLDER, DataConfig, Device, ModelConfig, Role
 from fedjob_protocol.training import TrainingConfig
-from fedjob_workloads._tables.csv.order import ColumnOrder
 
 Params: TypeAlias = dict[str, Array]
 """A model: arrays by name, float32 or float64."""
@@ -208,14 +208,10 @@ class ClientContext:
         """Read this client's part of the manifest's dataset; raise `DataError` if it cannot be used."""
         if self.same_rows:
             raise DataError(self.same_rows)
-        data = self.data
-        order = self.column_order
-        if order and order.counts_classes and data.parameters.get("classes") is None:
-            data = data.model_copy(update={"parameters": {**data.parameters, "classes": "Auto"}})
-        dataset = self.dataset or load_dataset(
-            data, seed=self.seed, index=self.index, role=self.role, shared=self.shared_data
-        )
-        return order.arrange(dataset) if order else dataset
+        if self.dataset is not None:
+            return self.dataset
+        load = partial(load_dataset, seed=self.seed, index=self.index, role=self.role, shared=self.shared_data)
+        return self.column_order.load(self.data, load) if self.column_order else load(self.data)
 
 
 def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:

@@ -727,7 +727,7 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "predict": "fedjob_workloads._studies.predict:PREDICT",
         "export": "fedjob_workloads._studies.export:EXPORT",
     },
-    "tables": {},
+    "tables": {"columns": "fedjob_workloads._tables.columns:COLUMNS"},
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",
         "draft": "fedjob_workloads._trees.draft:DRAFT",

@@ -27,6 +27,7 @@ PartName = Literal[
     "draft",
     "policy",
     "trainer",
+    "columns",
     "guard",
     "offer",
     "cohorts",

@@ -16,6 +16,8 @@ from pydantic import AfterValidator, Field
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol.wire import Answer, Name, ShortText
 
+CSV: Final = "csv"
+"""Name of the data set."""
 MAX_NAMES: Final = 2000
 MAX_NAME_BYTES: Final = 30_000
 """Total size of the names, limited by the status and an environment variable. Beyond it, hashes are sent."""

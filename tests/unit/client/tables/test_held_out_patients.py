@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from fedjob import Job
+from fedjob_client._datasets.column_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.registry import load_dataset
 from fedjob_client.errors import ClientError
@@ -13,7 +14,6 @@ from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._tables.summary import Question, SurveyedSite
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.csv.order import column_order
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.statistics import summarise
 from fedjob_workloads._tables.survey.pooling import pool
@@ -155,12 +155,11 @@ def test_csv_refuses_to_part_a_patient_s_rows(tmp_path, monkeypatch, each, param
     names = {"job_uid": "job", "job_name": "job", "name": "site", "group": "site"}
     config = ClientConfig(**names, index=0, seed=0, data=data, model={"name": "logistic"}, privacy=privacy)
     order = column_order(config)
-    dataset = load_dataset(data)
     if is_refused:
         with pytest.raises(ClientError, match=r"'patient_id' repeats.*data\.parameters\.group"):
-            order.arrange(dataset)
+            order.load(data, load_dataset)
     else:
-        assert order.arrange(dataset).train.names == ("arm",)
+        assert order.load(data, load_dataset).train.names == ("arm",)
 
 
 @pytest.mark.parametrize("noise", [0, 3])

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, Self
 
+from fedjob_client._datasets.column_order import column_order
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.offer import offer_of
@@ -52,7 +53,6 @@ from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_workloads._tables.csv.order import column_order
 from fedjob_workloads._tables.data_set import NotSurveyedError
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
 from fedjob_workloads._tables.site.trainer import TableTrainer

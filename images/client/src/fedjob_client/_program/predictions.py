@@ -216,15 +216,12 @@ async def predict_for_table(
 
 async def predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, bytes]) -> Response:
     """Predict for CSV files of numbers, whose columns are put into the order of the model."""
-    from fedjob_workloads._tables.csv.inputs import read_form  # noqa: PLC0415 - pyarrow, only after a fork
-
     model = _last_model(service)
-    config = loaded.config
     order = loaded.context.column_order
     assert order is not None
 
     def work() -> tuple[Array, list[str]]:
-        x, notes = read_form(files, config.columns or order.model, is_built_in=config.trainer is None)
+        x, notes = order.read_inputs(files, loaded.config)
         return np.asarray(loaded.trainer.predict(model.params, x / _scale(loaded))), notes
 
     outputs, notes = await _in_worker(service, work)

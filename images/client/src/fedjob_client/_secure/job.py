@@ -12,6 +12,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedjob_client._datasets.column_order import ColumnOrder
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import UPDATE_FILE, state_name
 from fedjob_client._policy.outgoing import Note
@@ -31,7 +32,6 @@ from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.csv_columns import hashed
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.csv.order import ColumnOrder
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

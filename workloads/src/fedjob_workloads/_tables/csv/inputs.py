@@ -15,7 +15,7 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._tables.csv_columns import CsvColumns, hashed, only_in, places_of
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.csv.cells import matrix
-from fedjob_workloads._tables.csv.order import keys_of
+from fedjob_workloads._tables.csv.table import keys_of
 from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import naming

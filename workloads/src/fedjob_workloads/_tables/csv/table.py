@@ -7,6 +7,7 @@ A fifth of the lines is held out, unless ``testPath`` names a second file. Unlik
 neither encodes categories nor fills missing values.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -23,10 +24,10 @@ from fedjob_protocol._numerics.patients import (
     has_repeats,
     patients_of,
 )
-from fedjob_protocol._tables.csv_columns import are_matched
+from fedjob_protocol._tables.csv_columns import are_matched, places_of
+from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._tables.csv.order import arranged, keys_of
 from fedjob_workloads._tables.csv.parameters import CsvParameters
 from fedjob_workloads._tables.reading.reader import naming
 
@@ -110,6 +111,21 @@ def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = N
 
     with naming(str(path)):
         return read_examples(path, settings, guard)
+
+
+def keys_of(names: Sequence[str] | None) -> tuple[str, ...]:
+    """Return the keys of some names. Letter case counts only where it tells two apart."""
+    keys = tuple(map(name_key, names or ()))
+    return keys if len(set(keys)) == len(keys) else tuple(names or ())
+
+
+def arranged(split: Split, wanted: Sequence[str]) -> Split:
+    """Return examples with their features in the wanted order, if they have just these names."""
+    names = split.names or ()
+    places = places_of(wanted, keys_of(names)) if len(wanted) == len(names) else None
+    if places is None or places == sorted(places):
+        return split
+    return replace(split, x=split.x.take(places, axis=1), names=tuple(names[place] for place in places))
 
 
 def _matched(train: Split, test: Split) -> list[Split]:
