@@ -10,9 +10,6 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from fedjob._api.listed import requested_tables
-from fedjob._federation.draft import draft_for
-from fedjob._federation.project_draft import draft_in_project, draft_request
 from fedjob._manifest.reading import check_document
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.standing_limits import read_limits
@@ -30,6 +27,9 @@ from fedjob_operator._build.job_scope import Pins, analysis_of
 from fedjob_operator._build.requested_job import requested_job
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._tables.api.listed import requested_tables
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project, draft_request
 from tests.support.parties import Member
 from tests.support.queries import Medians
 from tests.unit.client.federation.approval.hospital import SITES, an_analysis

@@ -28,7 +28,7 @@ PRELOADED = (
     "fedjob._api.job",
     "fedjob._cli.predict",
     "fedjob._cli.run",
-    "fedjob._cli.init_tables",
+    "fedjob_workloads._tables.cli.init_tables",
     "fedjob._cli.report",
     "fedjob_workloads._tables.reading.delimited",
     "fedjob_workloads._tables.reading.parquet",

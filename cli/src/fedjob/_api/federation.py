@@ -18,7 +18,6 @@ from fedjob._api.records import Records
 from fedjob._api.run import Run
 from fedjob._engine.submitted import check_federation, hand_over
 from fedjob._errors import FedjobError, UsageError
-from fedjob._federation.draft import draft_for
 from fedjob._federation.hub import Hub, running_hub
 from fedjob._federation.invitations import write_invitations, write_researcher_invitations
 from fedjob._federation.overview import column_rows, job_lines, site_rows, term_lines
@@ -30,6 +29,7 @@ from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
 from fedjob._observer import observer, warn
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
 
 
 class Federation:

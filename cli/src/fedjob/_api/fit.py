@@ -51,11 +51,11 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch, borrowed_fork_server() as forks:
         with collector_paused():
             from fedjob._api.arguments import absolute  # noqa: PLC0415
-            from fedjob._api.fit_arguments import check_arguments  # noqa: PLC0415
-            from fedjob._api.fit_run import FitRun  # noqa: PLC0415
-            from fedjob._api.frame_parameters import with_frame_types  # noqa: PLC0415
-            from fedjob._api.frames import errors_about_frames, site_files  # noqa: PLC0415
             from fedjob._api.job import tables_request  # noqa: PLC0415
+            from fedjob_workloads._tables.api.arguments import check_arguments  # noqa: PLC0415
+            from fedjob_workloads._tables.api.fit_run import FitRun  # noqa: PLC0415
+            from fedjob_workloads._tables.api.frame_parameters import with_frame_types  # noqa: PLC0415
+            from fedjob_workloads._tables.api.frames import errors_about_frames, site_files  # noqa: PLC0415
 
         check_arguments(formula, parameters)
         files, site_names, frames = site_files(tables, Path(scratch))

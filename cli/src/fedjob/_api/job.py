@@ -18,7 +18,6 @@ from typing_extensions import override
 
 from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, patterns_of, plan_of
 from fedjob._api.display import bullets, folded, heading
-from fedjob._api.fit_arguments import check_methods
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
@@ -28,7 +27,6 @@ from fedjob._local.code import Code
 from fedjob._local.locations import data_location, local_path, location, without_slash
 from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import home_of, own_modules, runnable
-from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document, job_document, read_document
@@ -50,6 +48,8 @@ from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
+from fedjob_workloads._tables.api.arguments import check_methods
+from fedjob_workloads._tables.drafting.files import draft_examples, draft_tables
 from fedjob_workloads._tables.drafting.rehearsal import rehearse
 from fedjob_workloads._tables.drafting.survey_lines import findings, survey_rows
 

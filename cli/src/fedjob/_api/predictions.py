@@ -15,13 +15,13 @@ from typing import Any
 
 import numpy as np
 
-from fedjob._api.frame_converter import is_frame, logical_error, plain_frame
 from fedjob._api.records import Records
 from fedjob._errors import FedjobError, UsageError
 from fedjob._local.locations import Location, location
 from fedjob._observer import warn
 from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_protocol._tables.keys import name_key
+from fedjob_workloads._tables.api.frame_converter import is_frame, logical_error, plain_frame
 
 
 @contextmanager

@@ -13,12 +13,9 @@ from typing_extensions import override
 
 from fedjob._api.arguments import StrPath
 from fedjob._api.display import bullets, heading
-from fedjob._api.fit_arguments import check_project_arguments
-from fedjob._api.listed import requested_tables
 from fedjob._api.records import Records
 from fedjob._api.report import Report
 from fedjob._errors import FedjobError, ResultError, UsageError
-from fedjob._federation.project_draft import draft_request
 from fedjob._federation.project_overview import (
     analysis_row,
     gap_notes,
@@ -34,6 +31,9 @@ from fedjob._results.workload import FileFormat, workload_formats
 from fedjob_operator._report.transfer import unpacked
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._federation.project_api import ProjectView, RequestView
+from fedjob_workloads._tables.api.arguments import check_project_arguments
+from fedjob_workloads._tables.api.listed import requested_tables
+from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
 
 _MISSING: Final = "missing_SITE is the rounded percentage of missing values, before incomplete rows are left out"
 

@@ -12,7 +12,6 @@ from fedjob._cluster.code.script_reading import ScriptUse, script_use
 from fedjob._errors import ManifestError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._manifest.checks import problems_here
-from fedjob._manifest.document import with_weighting
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource
@@ -20,6 +19,7 @@ from fedjob._manifest.script_draft import CLIENTS, located_command, script_docum
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_workloads._tables.drafting.document import with_weighting
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster

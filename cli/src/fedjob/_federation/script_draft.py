@@ -5,12 +5,12 @@ from collections.abc import Sequence
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.site_group import choose_data, choose_sites
 from fedjob._local.code import Code
-from fedjob._manifest.document import with_weighting
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._manifest.script_draft import script_document
 from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_workloads._tables.drafting.document import with_weighting
 
 
 def draft_for_script(

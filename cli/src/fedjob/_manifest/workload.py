@@ -13,7 +13,6 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from fedjob._manifest.document import check_privacy, prediction_document
 from fedjob._manifest.request import (
     CatalogueSource,
     Draft,
@@ -33,6 +32,7 @@ from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.drafting.declared_columns import declare_inputs, needs_declarations
+from fedjob_workloads._tables.drafting.document import check_privacy, prediction_document
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 

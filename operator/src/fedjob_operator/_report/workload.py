@@ -14,11 +14,11 @@ from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure, forest_figures, performance_figures
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods.paragraph import methods_paragraph
 from fedjob_operator._report.methods.phrases import title
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol.wire import Answer
+from fedjob_workloads._tables.paper.paragraph import methods_paragraph
 
 if TYPE_CHECKING:
     from jinja2 import Template

@@ -7,11 +7,11 @@ import pandas as pd
 import pytest
 
 from fedjob import DataError, UsageError
-from fedjob._api.fit_arguments import check_arguments
-from fedjob._api.frame_converter import plain_frame
-from fedjob._api.frame_parameters import with_frame_types
-from fedjob._api.frames import site_files
 from fedjob._api.job import tables_request
+from fedjob_workloads._tables.api.arguments import check_arguments
+from fedjob_workloads._tables.api.frame_converter import plain_frame
+from fedjob_workloads._tables.api.frame_parameters import with_frame_types
+from fedjob_workloads._tables.api.frames import site_files
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table, table_of
 

@@ -12,13 +12,13 @@ from fedjob.__main__ import cli
 from fedjob._cluster.code import packing
 from fedjob._cluster.code.images import Image
 from fedjob._federation.checks import CatalogueComparison, check_offers
-from fedjob._federation.draft import draft_for
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.units import unit_conflicts, unit_key
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
 
 COLUMNS = {
     "age": {},

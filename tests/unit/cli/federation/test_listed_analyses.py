@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from fedjob._api.job import split_parameters
-from fedjob._federation.project_draft import draft_request
 from fedjob._manifest.request import TablesRequest
 from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import FederatedJobStatus
@@ -20,6 +19,7 @@ from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import Project
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
 
 KEY = f"ed25519:{'0' * 64}"
 COLUMNS = [

@@ -9,7 +9,6 @@ from click.testing import CliRunner
 
 from fedjob import FedjobError
 from fedjob.__main__ import cli
-from fedjob._federation.project_draft import draft_in_project, draft_request
 from fedjob._federation.project_offers import offers_for
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import TablesRequest
@@ -19,6 +18,7 @@ from fedjob_operator._build.requested_job import UnfitRequestError, queued_job, 
 from fedjob_protocol._federation.project_api import ProjectView, QueuedRequest
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.requests import SignedRequest
+from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project, draft_request
 from tests.unit.cli.federation.test_catalogue import offer, words
 
 SITES = ("north", "south", "east")

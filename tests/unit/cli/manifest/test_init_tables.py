@@ -9,13 +9,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
-from fedjob._cli.recode_hints import with_recode_hints
 from fedjob._manifest.site_names import group_names, site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator._api.types import Label
 from fedjob_protocol._storage.yaml_files import read_documents
 from fedjob_workloads._studies.drafting.document import has_single_effect
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._tables.cli.recode_hints import with_recode_hints
 from fedjob_workloads._tables.survey.warnings import far, missing_code
 from tests.integration.steering import invoke
 

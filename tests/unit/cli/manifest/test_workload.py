@@ -3,10 +3,10 @@
 import pytest
 
 from fedjob._errors import UsageError
-from fedjob._federation.draft import draft_for
 from fedjob._manifest import workload
-from fedjob._manifest.draft import draft_examples, draft_tables
 from fedjob._manifest.request import ExamplesRequest, OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.files import draft_examples, draft_tables
 
 
 @pytest.fixture(autouse=True)

@@ -8,12 +8,12 @@ import pytest
 from fedjob._api import federation
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
-from fedjob._federation.draft import draft_for
 from fedjob._federation.overview import term_lines
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
 from fedjob_workloads._finetuning.drafting import catalogue
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
 
 BASE, COMMIT, NEWEST, DIGEST = "lab/tiny", "c" * 40, "d" * 40, f"sha256:{'1' * 64}"
 MODELS = [f"builtin:{name}" for name in ("image-classifier", "text-classifier", "language-model")]

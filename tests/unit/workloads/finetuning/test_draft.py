@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from fedjob import Job, UsageError
-from fedjob._cli import init_examples
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_workloads._finetuning.drafting import catalogue
+from fedjob_workloads._tables.cli import init_examples
 from tests.integration.steering import invoke
 
 

@@ -14,7 +14,6 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob._errors import UsageError
-from fedjob._manifest.document import check_privacy, table_document
 from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.workload import WorkloadDraft
 from fedjob._observer import option
@@ -30,6 +29,7 @@ from fedjob_protocol._tables.keys import is_number, name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, all_values, is_textual
 from fedjob_workloads._tables.drafting.declared_columns import declare_inputs, needs_declarations
+from fedjob_workloads._tables.drafting.document import check_privacy, table_document
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.survey.open_label import UNSTATED, are_classes
 from fedjob_workloads._trees.parameters import TREES, TreeParameters

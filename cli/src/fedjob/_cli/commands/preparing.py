@@ -283,7 +283,7 @@ def init_command(
         local_baseline = bool(options["local_baseline"])
         init(file, flower, overrides, substitute=substitute, local_baseline=local_baseline, force=force)
     elif flower is None and used.intersection(_FINE_TUNING_OPTIONS):
-        from fedjob._cli.init_examples import init_examples
+        from fedjob_workloads._tables.cli.init_examples import init_examples
 
         init_examples(file or Path("job.yaml"), options, cluster, force=force)
     elif flower is None:
@@ -291,7 +291,7 @@ def init_command(
 
         file = file or Path("job.yaml")
         with started_early(SURVEY, file.parent.resolve()) if options["tables"] else nullcontext():
-            from fedjob._cli.init_tables import init_tables
+            from fedjob_workloads._tables.cli.init_tables import init_tables
 
             init_tables(file, options, cluster, force=force)
     else:

@@ -12,7 +12,6 @@ from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED, by_finding, finding_lines
 from fedjob._federation.site_group import choose_data, choose_sites
-from fedjob._manifest.document import new_document
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest
 from fedjob._observer import option
@@ -26,6 +25,7 @@ from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_workloads._finetuning.catalogue_checks import base_refusals
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec
 from fedjob_workloads._tables.catalogue.offered_values import all_values
+from fedjob_workloads._tables.drafting.document import new_document
 
 
 def draft_fine_tuning(request: OfferedExamplesRequest, source: CatalogueSource) -> FederationDraft:

@@ -11,7 +11,6 @@ from typing import Any
 
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._manifest.checks import check_objects
-from fedjob._manifest.document import check_privacy, data_and_groups, new_document
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import Draft, ExamplesRequest
 from fedjob._manifest.site_names import has_duplicates
@@ -22,6 +21,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec
 from fedjob_workloads._tables.drafting.declared_columns import surveyed_classes
+from fedjob_workloads._tables.drafting.document import check_privacy, data_and_groups, new_document
 from fedjob_workloads._tables.drafting.proposals import is_overridden
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal

@@ -30,7 +30,7 @@ from fedjob_workloads._studies.drafting.groups import with_named_groups
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import in_model
 from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
-from fedjob_workloads._tables.catalogue.table_draft import (
+from fedjob_workloads._tables.drafting.federation.table_draft import (
     declare_columns,
     finished_draft,
     ignore_partial_columns,

@@ -12,7 +12,6 @@ from functools import cache, partial
 from typing import Any, Final
 
 from fedjob._errors import DataError
-from fedjob._manifest.document import check_privacy
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import Draft, TablesRequest
 from fedjob._observer import option
@@ -33,6 +32,7 @@ from fedjob_workloads._tables.drafting.declared_columns import (
     rare_value_notes,
     surveyed_values,
 )
+from fedjob_workloads._tables.drafting.document import check_privacy
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, with_workload_errors, without_privacy
 from fedjob_workloads._tables.formula.tree import column as column_node
 

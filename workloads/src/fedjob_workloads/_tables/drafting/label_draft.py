@@ -12,7 +12,6 @@ import re
 from typing import Any, Final, NamedTuple
 
 from fedjob._errors import FedjobError, ManifestError
-from fedjob._manifest.document import prediction_document
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import Draft, TablesRequest
 from fedjob._manifest.workload import drafting_of, drafting_of_model
@@ -23,6 +22,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.columns import level_rows
 from fedjob_protocol._tables.fit import NEWTON, FitState
 from fedjob_protocol._tables.summary import SiteSummary
+from fedjob_workloads._tables.drafting.document import prediction_document
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 

@@ -20,7 +20,6 @@ from fedjob._errors import DataError, JobFailedError, UsageError
 from fedjob._local.code import Code
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.baseline import with_baseline
-from fedjob._manifest.draft import draft_tables, draft_unread
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import TablesRequest
 from fedjob._observer import warn
@@ -29,6 +28,7 @@ from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.environment import UNREAD_DRAFT_VARIABLE
 from fedjob_protocol._runtime.forkserver import ForkServer
+from fedjob_workloads._tables.drafting.files import draft_tables, draft_unread
 
 
 @dataclass(frozen=True, kw_only=True)

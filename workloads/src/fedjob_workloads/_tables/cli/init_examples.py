@@ -10,19 +10,19 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob._cli.init_federation import write_for_federation
-from fedjob._cli.init_tables import int_or_text, job_name
 from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._errors import FedjobError, UsageError
-from fedjob._federation.draft import draft_for
 from fedjob._federation.hub import running_hub
 from fedjob._local.folder import choose
 from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.draft import draft_examples
 from fedjob._manifest.request import ExamplesRequest, OfferedExamplesRequest
 from fedjob._manifest.writing import manifest_text
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_workloads._tables.cli.init_tables import int_or_text, job_name
+from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.files import draft_examples
 from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 _COLUMN_OPTIONS: Final = ("text", "label", "group")

@@ -15,14 +15,14 @@ from pydantic.alias_generators import to_camel
 
 from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
 from fedjob._cli.output import answer, say
-from fedjob._cli.recode_hints import with_recode_hints
 from fedjob._errors import FedjobError, UsageError
 from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.draft import draft_tables
 from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import site_of
 from fedjob._manifest.writing import manifest_text
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
+from fedjob_workloads._tables.cli.recode_hints import with_recode_hints
+from fedjob_workloads._tables.drafting.files import draft_tables
 from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 if TYPE_CHECKING:
@@ -92,10 +92,10 @@ def _from_catalogue(
     file: Path, request: TablesRequest, options: Mapping[str, Any], cluster: "Cluster | None", *, force: bool
 ) -> None:
     from fedjob._cli.init_federation import write_for_federation  # noqa: PLC0415 - only for a federation
-    from fedjob._federation.draft import draft_for  # noqa: PLC0415 - only for a federation
     from fedjob._federation.hub import running_hub  # noqa: PLC0415 - only for a federation
-    from fedjob._federation.project_draft import draft_in_project  # noqa: PLC0415 - only for a federation
     from fedjob._federation.project_offers import check_takes_manifests  # noqa: PLC0415 - only for a federation
+    from fedjob_workloads._tables.drafting.federation.draft import draft_for  # noqa: PLC0415 - only for a federation
+    from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project  # noqa: PLC0415 - only for a federation
 
     name = options["federation"]
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names

@@ -5,11 +5,11 @@ is a job that predicts one column of the sites' tables; any other request is ref
 """
 
 from fedjob._errors import UsageError
-from fedjob._manifest.draft import check_outcome, label_request
 from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest, Offers, TablesRequest
 from fedjob._manifest.workload import all_draftings
 from fedjob._observer import option
-from fedjob_workloads._tables.catalogue.label_draft import draft_for_label
+from fedjob_workloads._tables.drafting.federation.label_draft import draft_for_label
+from fedjob_workloads._tables.drafting.files import check_outcome, label_request
 
 
 def draft_for(

@@ -23,7 +23,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.keys import key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES, Outcome
 from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, all_values, is_textual, is_usable, name_of
-from fedjob_workloads._tables.catalogue.table_draft import (
+from fedjob_workloads._tables.drafting.federation.table_draft import (
     declare_columns,
     finished_draft,
     ignore_partial_columns,

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from pydantic.alias_generators import to_snake
 
 from fedjob._errors import ManifestError, UsageError
-from fedjob._federation.draft import draft_from
 from fedjob._federation.project_offers import check_covered, project_offers
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
@@ -22,6 +21,7 @@ from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.project_derived import with_derived
 from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
 from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

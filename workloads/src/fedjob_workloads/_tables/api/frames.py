@@ -8,9 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._api.frame_converter import PlainFrame, is_frame, plain_frame
 from fedjob._errors import DataError, UsageError
 from fedjob._manifest.site_names import valid_name
+from fedjob_workloads._tables.api.frame_converter import PlainFrame, is_frame, plain_frame
 
 _BY_NAME: Final = '{"north": north, "south": south}'
 

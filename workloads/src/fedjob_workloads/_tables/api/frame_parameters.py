@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from fedjob._api.frame_converter import PlainFrame, logical_error
 from fedjob._errors import DataError
 from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._codes.errors import shortened
@@ -22,6 +21,7 @@ from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
+from fedjob_workloads._tables.api.frame_converter import PlainFrame, logical_error
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
