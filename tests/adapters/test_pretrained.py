@@ -9,6 +9,7 @@ import torch
 import transformers
 
 from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
+from fedjob_client._lifecycle.workload import built_in_factory
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import ClientContext, EvalConfig, TrainConfig, make_trainer
@@ -18,7 +19,6 @@ from fedjob_workloads._finetuning.trainers import bases
 from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer
 from fedjob_workloads._finetuning.trainers.tokens import tokens_of
 from fedjob_workloads._tables.checks import rehearsal
-from fedjob_workloads._tables.site.workload import built_in_factory
 from tests.adapters import tiny_bases
 from tests.support.example_sites import folders
 

@@ -10,10 +10,10 @@ from typing_extensions import override
 
 from fedjob_agent._pods.training_pod import TrainingPod
 from fedjob_client._lifecycle.model_signature import MeaningTracker
+from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client.trainer import ClientContext, Params, TrainConfig
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._records.model_signature import Meaning
-from fedjob_workloads._tables.data_set import NotSurveyedError
 
 
 class StandIn:

@@ -16,7 +16,6 @@ from fedjob_agent._pods.training_pod import TrainingPod
 from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.records import NoisyUpdate
-from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome, Step
 from fedjob_client._pods.pod_job import NOWHERE
@@ -27,6 +26,7 @@ from fedjob_client._tasks.training import budget_of
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.wrappers import check_preparation, first_preparation, prepare
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._messages.report_privacy import disclosed
@@ -35,8 +35,6 @@ from fedjob_protocol._privacy.accountant import record_steps
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._tables.site.preprocessing import continued
-from fedjob_workloads._tables.site.trainer import prepare
 
 _log = logging.getLogger(__name__)
 
@@ -84,8 +82,8 @@ class PodRound(RoundWork):
         )
 
     def _initial(self, job: Loaded, task: StepTask, given: LoadedModel | None) -> EncodedUpdate:
-        check_preparation(job.config, job.trainer, task.preparation)
-        preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+        check_preparation(job.trainer, task.preparation)
+        preparation = first_preparation(job.trainer, given, task.preparation)
         _prepare(job, preparation)
         limit = self._site.limits.max_model_bytes
         call = Call(progress=self.progress, max_bytes=limit + MAX_HEADER_BYTES)
@@ -138,7 +136,7 @@ class _PodSite(AnsweringSite):
 
 def _prepare(job: Loaded, preparation: Preparation | None) -> None:
     """Apply the site's rules on rows to a model's inputs, before the pod gets that model."""
-    check_preparation(job.config, job.trainer, preparation)
+    check_preparation(job.trainer, preparation)
     prepare(job.trainer, preparation)
 
 

@@ -28,7 +28,6 @@ from fedjob_protocol.strategies._fedavg import FedProx
 from fedjob_protocol.strategies.strategy import Strategy
 from fedjob_protocol.training import TrainingConfig
 from fedjob_workloads._tables.checks.rehearsal import survey_here
-from fedjob_workloads._tables.site.rows import smallest_group
 from fedjob_workloads._tables.site.trainer import TableTrainer
 
 __all__ = ["Simulation", "simulate"]
@@ -153,7 +152,7 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
         chosen=frozenset(parameters),
         columns=frozenset(),
         label_place=None,
-        min_cell=smallest_group(limits),
+        min_cell=limits.smallest_group,
         has_custom_trainer=False,
         strict=strict,
     )

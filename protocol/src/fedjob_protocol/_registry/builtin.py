@@ -727,7 +727,10 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "predict": "fedjob_workloads._studies.predict:PREDICT",
         "export": "fedjob_workloads._studies.export:EXPORT",
     },
-    "tables": {"columns": "fedjob_workloads._tables.columns:COLUMNS"},
+    "tables": {
+        "trainer": "fedjob_workloads._tables.trainer:TRAINER",
+        "columns": "fedjob_workloads._tables.columns:COLUMNS",
+    },
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",
         "draft": "fedjob_workloads._trees.draft:DRAFT",

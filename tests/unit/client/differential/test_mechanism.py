@@ -11,11 +11,11 @@ from fedjob_client._differential.dense import clipped_sum
 from fedjob_client._differential.mechanism import GRID_BITS, Mechanism, poisson_batch
 from fedjob_client._differential.support import loop_for
 from fedjob_client._models.model import flat
+from fedjob_client._training.wrappers import prepare
 from fedjob_client.builtin import make_model
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._privacy.noise import SecretRandom, grid_sensitivity
 from fedjob_protocol._privacy.settings import Differential
-from fedjob_workloads._tables.site.trainer import prepare
 from tests.unit.client.differential.jobs import privacy, private_config, started, train_once, vector_of
 from tests.unit.client.differential.test_refusals import a_table_job
 

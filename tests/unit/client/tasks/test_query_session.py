@@ -11,7 +11,7 @@ from fedjob_client._tasks import queries as _queries
 from fedjob_client._tasks.queries import QueryFailedError, QuerySession
 from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._tasks.transfer.aggregator import TransferError
-from fedjob_client._tasks.work import Respondent, _are_equal
+from fedjob_client._tasks.work import Respondent
 from fedjob_protocol._steps.queries import checked_query
 from fedjob_protocol._steps.query_format import decode_query, encode_query
 from fedjob_protocol.algorithms import Query
@@ -123,7 +123,7 @@ def test_a_table_that_is_read_again_is_the_same_unless_a_cell_differs(tmp_path):
     same, changed = cohort(0), cohort(0)
     changed["age"][3] += 1
     first, second, third = (
-        each.site.train for each in trainers(tmp_path, {"a": same, "b": same, "c": changed}).values()
+        each.snapshot() for each in trainers(tmp_path, {"a": same, "b": same, "c": changed}).values()
     )
-    assert _are_equal(first, second)
-    assert not _are_equal(first, third)
+    assert first == second
+    assert first != third

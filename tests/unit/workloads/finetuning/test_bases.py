@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 from safetensors.numpy import save_file
 
+from fedjob_client._lifecycle.workload import built_in_factory
 from fedjob_client.builtin import make_model
 from fedjob_client.errors import SettingsError
 from fedjob_operator._validation.parameters import builtin_problems
@@ -15,7 +16,6 @@ from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import libraries
 from fedjob_workloads._finetuning.trainers.bases import INDEX, pin, verified
 from fedjob_workloads._finetuning.trainers.defaults import drafted
-from fedjob_workloads._tables.site.workload import built_in_factory
 from tests.unit.operator.api_samples import spec
 
 

@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
+from fedjob_client._lifecycle.workload import built_in_factory
 from fedjob_client.trainer import Array, ClientContext
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
@@ -15,7 +16,6 @@ from fedjob_protocol.algorithms import Analysis
 from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
 from fedjob_workloads._tables.checks.rehearsal import survey_here
 from fedjob_workloads._tables.site.trainer import TableTrainer
-from fedjob_workloads._tables.site.workload import built_in_factory
 from fedjob_workloads._trees.boosting.arrays import as_words
 from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest
 

@@ -22,12 +22,12 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import bases, libraries
-from fedjob_workloads._tables.site.workload import WorkloadTrainer
+from fedjob_workloads._tables.site.workload import TableWorkload
 
 _FLOAT32_BYTES: Final = 4
 
 
-class FineTuningTrainerPart(WorkloadTrainer):
+class FineTuningTrainerPart(TableWorkload):
     """Answers the client program's questions about a fine-tuning job."""
 
     has_costly_factory = True

@@ -40,10 +40,10 @@ from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob, TableSource
-from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TrialRound, WorkloadTrainer
+from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TableWorkload, TrialRound
 
 
-class StudyTrainerPart(WorkloadTrainer):
+class StudyTrainerPart(TableWorkload):
     """The part ``trainer`` of studies."""
 
     @override

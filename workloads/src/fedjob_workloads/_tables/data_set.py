@@ -11,8 +11,8 @@ from typing import Annotated, Literal, TypeAlias
 
 from pydantic import Field
 
+from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client.data.dataset import Source
-from fedjob_client.errors import DataError
 from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
 from fedjob_protocol.declaration import built_in, either
 from fedjob_workloads._tables.reading.options import FileFormat
@@ -70,10 +70,6 @@ class TableParameters(FileFormat):
     """Weight of each class in the training; Balanced makes all classes count the same."""
     recode_inputs: Annotated[dict[Spelt, ColumnRule], Field(max_length=2000)] | None = None
     """Rules for the rows of a prediction. The default is the job's ``recode``, without those of any client group."""
-
-
-class NotSurveyedError(DataError):
-    """A trainer asked for the examples of a table before the survey. It is created again afterwards."""
 
 
 @built_in("table", TableParameters, needs_path=True)

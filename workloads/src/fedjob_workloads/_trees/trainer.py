@@ -14,13 +14,13 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.source import TableJob
-from fedjob_workloads._tables.site.workload import WorkloadTrainer
+from fedjob_workloads._tables.site.workload import TableWorkload
 from fedjob_workloads._trees.site.forest_trainer import ForestTrainer
 from fedjob_workloads._trees.site.guard import TreeGuard
 from fedjob_workloads._trees.site.table import TreeSource, TreeTable
 
 
-class TreeTrainerPart(WorkloadTrainer):
+class TreeTrainerPart(TableWorkload):
     """The part ``trainer`` of boosted trees."""
 
     table_type = TreeTable

@@ -16,7 +16,6 @@ import numpy as np
 from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
 from fedjob_client._baseline.keeping import keep
 from fedjob_client._baseline.outcomes import Outcomes, with_outcomes
-from fedjob_client._baseline.own_fit import own_fit
 from fedjob_client._baseline.training import lone_models
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.loaded import Loaded
@@ -33,7 +32,6 @@ from fedjob_protocol._numerics.patients import (
 )
 from fedjob_protocol._records.local_baseline import CONFUSION, MAX_DETAILED_CLIENTS, ROC, Baseline
 from fedjob_protocol._steps.api import StepTask
-from fedjob_workloads._tables.site.example_table import ExampleRows
 
 _log = logging.getLogger(__name__)
 
@@ -72,7 +70,7 @@ def _compared(
         return Baseline(problem="it has not trained yet, or has lost its state")
     if lone.problem:
         return Baseline(problem=lone.problem)
-    if job.table is not None and not job.table.site.holds_out:
+    if job.table is not None and not job.table.holds_out:
         return Baseline(problem="it holds nothing out, and its training data would favour its own model")
     if examples is not None and examples < min_cell:
         return Baseline(problem=f"it has fewer than {min_cell} held-out examples")
@@ -105,7 +103,7 @@ def _lone_model(job: Loaded, model: LoadedModel, number: int) -> LoneModel | Non
     if fit is None:
         assert job.table is not None
         assert job.config.baseline is not None
-        fit = own_fit(job.table, model.params, job.config.baseline.ridge)
+        fit = job.table.fit_alone(model.params, job.config.baseline.ridge)
         models.store(0, fit)
     return fit
 
@@ -123,12 +121,12 @@ def _held_out(trainer: Trainer) -> Split | None:
 
 def _patients(job: Loaded, outcomes: Outcomes) -> Array | None:
     """Return the patient of each outcome; an empty array if there are patients, but they cannot be assigned."""
-    rows = None if job.table is None else job.table.site.test
     test = _held_out(job.trainer)
-    patients = None if test is None else test.patients
-    if isinstance(rows, ExampleRows) and rows.listing.has_patients:
-        patients = rows.groups[rows.numbers]  # the patients of all listed examples, at the held-out positions
-    if test is None or patients is None:
+    if test is None:
+        return None
+    groups = None if job.table is None else job.table.held_out_groups()
+    patients = test.patients if groups is None else groups
+    if patients is None:
         return None
     if outcomes.weights is not None:  # a trainer that weights its examples leaves out those without weight
         return np.asarray(patients[list(job.inner._fedjob_evaluated_rows())])  # noqa: SLF001 - our own

@@ -37,6 +37,11 @@ class Disclosure(Message):
     allow_quantiles: bool = True
     """Count the values below thresholds that the server chooses. Quartiles and boosted trees need this."""
 
+    @property
+    def smallest_group(self) -> int:
+        """The fewest patients that a group in an algorithm's answer may have."""
+        return 1 if self.allow_small_groups else self.min_cell
+
 
 OWN_CLIENT: Final = Disclosure(min_rows=1, max_parameter_ratio=1e9, allow_small_groups=True)
 """Limits of a client that the job starts itself: the job's owner has its file."""

@@ -12,7 +12,6 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from fedjob_client._differential.tables import check_preparation
 from fedjob_client._files.folders import switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
 from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
@@ -24,7 +23,13 @@ from fedjob_client._lifecycle.reseeding import reseeded
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site_cache import SiteCache
-from fedjob_client._training.wrappers import current_preparation, examples_of, inner_trainer, script_of, table_of
+from fedjob_client._training.surveyed import SurveyedTrainer
+from fedjob_client._training.wrappers import (
+    current_preparation,
+    inner_trainer,
+    script_of,
+    table_of,
+)
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import set_identity
@@ -33,8 +38,6 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._statistics.interface import Screener
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.site.trainer import TableTrainer
 
 if TYPE_CHECKING:  # they load cryptography, which a survey does not need
     from fedjob_client._differential.budget import Receipt
@@ -99,14 +102,15 @@ class Loaded:
         return trainer
 
     @property
-    def table(self) -> TableTrainer | None:
+    def table(self) -> SurveyedTrainer | None:
         """The wrapper that holds the client's table, images or texts; ``None`` if the trainer reads its own data."""
         return table_of(self.trainer)
 
     @property
-    def examples(self) -> ExampleTrainer | None:
+    def examples(self) -> SurveyedTrainer | None:
         """The trainer of the data sets ``images`` and ``texts``, which `table` returns too; otherwise ``None``."""
-        return examples_of(self.trainer)
+        table = self.table
+        return table if table is not None and table.has_examples else None
 
     @property
     def preparation(self) -> Preparation | None:
@@ -271,5 +275,5 @@ class Loaded:
         if table is not None and preparation is not None:
             self.check_preparation(table, preparation)
             # Check the rules of differential privacy before converting, since its errors tell about the rows.
-            check_preparation(self.config, table, preparation)
+            table.check_preparation(preparation)
             table.prepare(preparation)

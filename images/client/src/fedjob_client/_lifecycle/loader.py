@@ -2,7 +2,7 @@
 
 A process has one `TrainerLoader` for its job. A single client calls `load` once; a host does so for each call. `load`
 returns a `Loaded` job, whose trainer is wrapped where needed: in `Personal` for layers that stay at the client, and in
-`TableTrainer` for data that need a survey before the trainer can exist.
+`SurveyedTrainer` for data that need a survey before the trainer can exist.
 """
 
 import copy
@@ -36,6 +36,7 @@ from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.source_code import code_folders, read_script, top_level_name
 from fedjob_client._lifecycle.state_files import Step
 from fedjob_client._lifecycle.stateless import Stateless, not_kept
+from fedjob_client._lifecycle.workload import built_in_factory, data_part
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import ALONE, state_name
@@ -43,6 +44,7 @@ from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, scri
 from fedjob_client._training.algorithm import import_algorithm
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
+from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client._training.training import announced_examples
 from fedjob_client.errors import RefusedError, TrainerError
 from fedjob_client.settings import Settings, set_identity
@@ -51,12 +53,8 @@ from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
+from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, Role
-from fedjob_workloads._tables.data_set import NotSurveyedError
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.site.trainer import TableTrainer
-from fedjob_workloads._tables.site.workload import built_in_factory
 
 MAX_KNOWN_CLIENTS: Final = 2048
 """The most clients whose settings a host keeps, since making them anew takes a tenth of a small training."""
@@ -288,7 +286,8 @@ class TrainerLoader:
         offer = offer_of(config.data)  # the site's conditions for these data
         if isinstance(offer, ExampleOffer) and offer.objection:  # against reading them as our images or texts
             make_for = partial(_without_data_set, make_for, offer.objection)
-        if self._served_preparation(config) is None:
+        served = self._served_preparation(config)
+        if served is None:
             # The constructor raises this if it asks for a table, images or texts. The name of the data would not
             # tell, since a custom trainer may read its own files under any name.
             with suppress(NotSurveyedError):
@@ -297,29 +296,9 @@ class TrainerLoader:
                     name = config.site_algorithm.name
                     raise RefusedError(f"data: {name} needs a table; offer the file as one in the site's policy")
                 return trainer
-        return self._make_table(config, context, make_for)
-
-    def _make_table(
-        self, config: ClientConfig, context: ClientContext, make_for: Callable[[ClientContext], Trainer]
-    ) -> TableTrainer:
-        if context.disclosure is None:  # the site's policy has no rules for statistics, and so allows none
-            what = f"the data set {config.data.name}" if config.data.name in (IMAGES, TEXTS) else "a table"
-            raise RefusedError(
-                f"statistics: {what} needs a data check; allow it with `statistics: {{}}` in the site's policy"
-            )
+        data_set = config.data.name if served is None else served.design.data_set or TABLE
         local_config = config.model_copy(update={"data": context.data})
-        if not self._has_images_or_texts(config):
-            return TableTrainer(local_config, context, make_for, context.disclosure)
-        trainer = ExampleTrainer(local_config, context, make_for, context.disclosure)
-        if config.role is Role.TRAINER:
-            self._provenance.watch(trainer.site.files)
-        return trainer
-
-    def _has_images_or_texts(self, config: ClientConfig) -> bool:
-        preparation = self._served_preparation(config)
-        if preparation is not None:
-            return bool(preparation.design.data_set)  # a table's design names none
-        return config.data.name in (IMAGES, TEXTS)
+        return data_part(data_set).surveyed_trainer(data_set, local_config, context, make_for, self._provenance)
 
     def _served_preparation(self, config: ClientConfig) -> Preparation | None:
         """Return the preparation in a model server's file; ``None`` for other roles.

@@ -2,14 +2,12 @@
 
 from typing import Any, Final
 
-import numpy as np
-
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.trainer import Trainer
 from fedjob_protocol.config import Role
-from fedjob_workloads._tables.reading.table import Table
 
 _MIN_COMPARED_EXAMPLES: Final = 10
 """Fewer examples of two clients may be equal by chance."""
@@ -33,21 +31,15 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     fields["examples"] = announced_examples(trainer)
     table = table_of(trainer)
     is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
-    is_weight = table is not None and fields["examples"] == 1 and not loaded.context.is_member  # as under masks
-    rows = len(table.site.train.numbers) if table and is_weight else fields["examples"]
-    is_tiny = rows in range(_MIN_COMPARED_EXAMPLES)
-    digest = loaded.provenance.rows_digest(config) if loaded.provenance and not is_tiny else None
-    if digest and table and config.data.name == "table" and not is_simulated:
-        digest = None if _has_few_distinct_rows(table.site.train.table) else digest
-    fields["rows_digest"] = digest
+    digest = loaded.provenance.rows_digest(config) if loaded.provenance else None
+    fields["rows_digest"] = digest if digest and _has_comparable_rows(trainer) else None
     fields["has_table"] = table is not None
     if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):
         fields["labels"] = trainer.label_counts
     return fields
 
 
-def _has_few_distinct_rows(table: Table) -> bool:
-    """Return whether a file only repeats a few rows, as one that spells out the counts of a two-by-two table."""
-    stride = table.rows // 1_000 + 1
-    rows = np.column_stack([column.values[::stride] for column in table.columns.values()])
-    return len(table.columns) == len(table.keys) and len(np.unique(rows, axis=0)) < _MIN_COMPARED_EXAMPLES
+def _has_comparable_rows(trainer: Trainer) -> bool:
+    if (table := table_of(trainer)) is not None:
+        return table.has_comparable_rows(at_least=_MIN_COMPARED_EXAMPLES)
+    return announced_examples(trainer) not in range(_MIN_COMPARED_EXAMPLES)

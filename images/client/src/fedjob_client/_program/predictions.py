@@ -21,7 +21,7 @@ from fedjob_client._program.service import Service
 from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client._tasks.trainer_thread import Result
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._training.wrappers import table_of
+from fedjob_client._training.wrappers import prepare, table_of
 from fedjob_client.errors import ClientError, DataError, one_line
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -30,7 +30,6 @@ from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.media.pictures import WRITING, parse_size, read_pictures
 from fedjob_workloads._tables.site.prediction import predict_held_out, predict_rows, read_rows
-from fedjob_workloads._tables.site.trainer import prepare
 
 MAX_PREDICTED_SAMPLES: Final = 10_000
 PREDICT_SECONDS: Final = 60.0

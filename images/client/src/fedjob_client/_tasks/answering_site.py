@@ -18,6 +18,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.evaluations import evaluation_of
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.errors import ColumnError, RefusedError
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._policy.workload import policy_of
@@ -28,7 +29,6 @@ from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_workloads._studies.schemas.inputs import StudyInput
 from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_workloads._studies.schemas.outline import SiteOutline
-from fedjob_workloads._tables.site.trainer import TableTrainer
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a site names it in its policy"
 
@@ -55,7 +55,7 @@ class AnsweringSite:
     def clearance(self) -> Clearance | None:
         """The terms on which the sites of a project have accepted the job."""
         table = self.job.table
-        return table.table_source.clearance if table else None
+        return table.clearance if table else None
 
     @property
     def screener(self) -> Screener:
@@ -68,8 +68,7 @@ class AnsweringSite:
         """Return the site's answer, or raise `DisclosureError`. That to a workload's statistic passes its gate."""
         statistic.check_disclosure(state, self)
         is_of_workload = statistic.purpose in policy_of(self.job.config).statistics
-        gate = self._table().site.gate if is_of_workload else None
-        with gate.answering(statistic.purpose.value) if gate else nullcontext():
+        with self._table().answering(statistic.purpose.value) if is_of_workload else nullcontext():
             return statistic.contribute(state, self)
 
     def summary(self, question: Question) -> SiteSummary:
@@ -83,7 +82,7 @@ class AnsweringSite:
 
     def blinded_columns(self) -> frozenset[str]:
         """Return the keys of the columns whose totals may be those of too few sites."""
-        return self._table().site.blinded_columns
+        return self._table().blinded_columns()
 
     def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
         """Describe the values that the job computes from the table's columns."""
@@ -124,7 +123,7 @@ class AnsweringSite:
             return summary
         return summary.model_copy(update={"provenance": self.job.provenance.told})
 
-    def _table(self) -> TableTrainer:
+    def _table(self) -> SurveyedTrainer:
         table = self.job.table
         if table is None:
             raise ColumnError(NO_TABLE)

@@ -9,19 +9,17 @@ import time
 from collections.abc import Mapping
 
 from fedjob_client._differential.evaluation import check_evaluation
-from fedjob_client._differential.tables import check_preparation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
-from fedjob_client._training.wrappers import personal_of
+from fedjob_client._training.wrappers import check_preparation, personal_of, prepare
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._numerics.scores import pooled_metrics
 from fedjob_protocol._numerics.sums import to_fixed
 from fedjob_protocol._steps.api import StepTask
-from fedjob_workloads._tables.site.trainer import prepare
 
 
 def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: StepTask) -> EvaluationView:
@@ -30,7 +28,7 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: St
     assert task.base is not None
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
-    check_preparation(job.config, trainer, model.preparation)
+    check_preparation(trainer, model.preparation)
     prepare(trainer, model.preparation)
     if (personal := personal_of(trainer)) and not personal.is_trained:  # it has no model of its own yet
         return EvaluationView(base=task.base, state=EvaluationState.DONE, examples=0)
@@ -56,7 +54,7 @@ def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:
     totals = getattr(job.current_trainer, "evaluation_sums", None) if is_built_in else None
     if not totals:
         return None
-    if job.table is not None and not job.table.site.holds_out:
+    if job.table is not None and not job.table.holds_out:
         totals = {**totals, "trained": totals["rows"]}  # the model was evaluated on its training rows
     try:
         sums = {name: to_fixed(value) for name, value in totals.items()}

@@ -18,7 +18,6 @@ from fedjob_client._differential.clients import clipped, zero_update
 from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.records import NoisyTrainer, NoisyUpdate
 from fedjob_client._differential.support import check_settings, loop_for
-from fedjob_client._differential.tables import check_preparation
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.model_signature import check_adapter
@@ -37,6 +36,7 @@ from fedjob_client._training.training import (
     train,
     trainer_backend,
 )
+from fedjob_client._training.wrappers import check_preparation, prepare
 from fedjob_client.errors import IdleError, NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import TrainTask
@@ -46,7 +46,6 @@ from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
-from fedjob_workloads._tables.site.trainer import prepare
 
 _HIDDEN_STEPS: Final = {
     "fedjob_client.sklearn": "scikit-learn's estimators",
@@ -89,8 +88,8 @@ def check_support(job: Loaded) -> Differential | None:
 def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = _checked_settings(job)
-    check_preparation(job.config, trainer, task.preparation)
-    check_preparation(job.config, trainer, given.preparation if given else None)
+    check_preparation(trainer, task.preparation)
+    check_preparation(trainer, given.preparation if given else None)
     trainer = check_training_of_table(job, trainer, given, task)
     update = initial(trainer, given, task)
     has_custom_trainer = bool(job.config.trainer)
@@ -173,7 +172,7 @@ def _train_with_noise(
     progress: TrainingProgress,
 ) -> EncodedUpdate:
     """Train with DP-SGD, for the unit ``Record``."""
-    check_preparation(job.config, trainer, base.preparation)
+    check_preparation(trainer, base.preparation)
     prepare(trainer, base.preparation)
     charge = job.charge or partial(_charge, budget_of(job, settings))
     receipts = list[Receipt]()

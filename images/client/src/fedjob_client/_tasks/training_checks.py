@@ -15,7 +15,7 @@ from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tasks.lanes import group_of, has_groups, lane_of, refusal, train_lanes
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import checked_params
-from fedjob_client._training.wrappers import inner_trainer, table_of
+from fedjob_client._training.wrappers import first_preparation, inner_trainer, prepare, table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import GpuFailedError, SettingsError, UnscaledError
 from fedjob_client.trainer import Params, TrainConfig, Trainer
@@ -23,8 +23,6 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
-from fedjob_workloads._tables.site.preprocessing import continued
-from fedjob_workloads._tables.site.trainer import prepare
 
 LARGE_SCALE: Final = 10.0
 """Features with a root mean square up to this are never refused."""
@@ -74,8 +72,7 @@ def check_training_of_table(job: Loaded, trainer: Trainer, given: LoadedModel | 
     training = job.config.training
     if training is None or not has_groups(job.config, training) or table_of(trainer) is None:
         return trainer
-    # A job that starts from a given checkpoint keeps that model's encoding of rows.
-    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    preparation = first_preparation(trainer, given, task.preparation)
     prepare(trainer, preparation)
     try_group(job, training)
     return job.trainer

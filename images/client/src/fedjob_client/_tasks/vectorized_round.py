@@ -33,6 +33,7 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrow_tensors
 from fedjob_client._training.stacked import CheckedStack
 from fedjob_client._training.training import TrainingProgress, hardware, train, trainer_backend
+from fedjob_client._training.wrappers import prepare
 from fedjob_client._vectorize.interface import Group, StackedUpdates
 from fedjob_client.errors import Cancelled, GpuFailedError, NonFiniteError
 from fedjob_client.trainer import Params, TrainConfig
@@ -40,7 +41,6 @@ from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.site.trainer import prepare
 
 MAX_LANE_BYTES: Final = 256 << 20
 """A group trains as soon as its lanes hold this much."""

@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-import numpy as np
 from typing_extensions import override
 
 from fedjob_client._baseline.training import train_alone
@@ -27,6 +26,7 @@ from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site import ClientSite
 from fedjob_client._training.training import TrainingProgress, announced_examples, trainer_backend
+from fedjob_client._training.wrappers import prepare
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._numerics.accumulator import Sums
 from fedjob_protocol._statistics.interface import EXAMPLES
@@ -35,8 +35,6 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
 from fedjob_protocol.algorithms import DisclosureError, Query
-from fedjob_workloads._tables.site.site_table import Rows
-from fedjob_workloads._tables.site.trainer import prepare
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +84,7 @@ class RoundWork(Work):
         self.step = state_step(task)
         self.needs_state = task.round > 0
         self._observe = observe
-        self._queried: dict[int, Rows] = {}
+        self._queried: dict[int, object] = {}
         """The rows from which each client has answered queries."""
 
     @override
@@ -107,7 +105,7 @@ class RoundWork(Work):
         )
         algorithm = as_algorithm(load(job.config.site_algorithm))
         answer = site.respondent(algorithm, task.round)
-        tells_rows = job.table is not None and job.table.table_source.clearance is None
+        tells_rows = job.table is not None and job.table.clearance is None
         count = len(site.table) if tells_rows else announced_examples(trainer)
         return Respondent(answer=answer, has_rows=count != 0)  # an unknown count, None, is taken for some
 
@@ -115,9 +113,9 @@ class RoundWork(Work):
         """Refuse to answer one round from two versions of a table. After a failure, a new trainer reads it again."""
         if not task.queries or job.table is None:
             return
-        rows = job.table.site.train
+        rows = job.table.snapshot()
         first_rows = self._queried.setdefault(job.config.index, rows)
-        if not _are_equal(rows, first_rows):
+        if rows != first_rows:
             raise DataError(f"the table has changed during round {task.round}; restore it, or start a new job")
 
     @override
@@ -176,20 +174,6 @@ def state_step(task: StepTask) -> tuple[int, int] | None:
     return (task.round, EXTRA_EVALUATION if task.is_extra else EVALUATION) if task.origin else None
 
 
-def _are_equal(first: Rows, second: Rows) -> bool:
-    if first is second:
-        return True
-    if not np.array_equal(first.numbers, second.numbers):
-        return False
-    if first.table.columns.keys() != second.table.columns.keys():
-        return False
-    for key, column in first.table.columns.items():
-        other = second.table.columns[key]
-        if column.levels != other.levels or not np.array_equal(column.values, other.values, equal_nan=True):
-            return False
-    return True
-
-
 def _check_size(model: EncodedUpdate, site: SitePolicy) -> None:
     """Refuse an initial model that the site would not download in round 1."""
     limit = site.limits.max_model_bytes
@@ -223,5 +207,5 @@ class StatisticWork(Work):
         except DisclosureError as error:
             raise RefusedError(str(error)) from None
         if state.is_masked and job.table and (site.clearance or EXAMPLES in contribution):  # this number is not masked
-            return {**contribution, EXAMPLES: job.table.table_source.weight(contribution.get(EXAMPLES, 1))}
+            return {**contribution, EXAMPLES: job.table.weight(contribution.get(EXAMPLES, 1))}
         return contribution

@@ -33,7 +33,7 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._steps.tracebacks import is_raised_by_engine
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError, Query, Training
-from fedjob_workloads._tables.site.rows import PreparedRows, smallest_group
+from fedjob_protocol.algorithms._site import Rows
 
 Train: TypeAlias = Callable[[Params | None, float], tuple[Training, TrainingReport]]
 """Runs the trainer with a correction of its gradients, and the weight of a proximal term."""
@@ -167,7 +167,7 @@ class ClientSite:
         return self._cache.values(self._base.preparation)
 
     @cached_property
-    def table(self) -> PreparedRows:
+    def table(self) -> Rows:
         """The client's training rows."""
         if self._table is None:
             raise DataError("the algorithm reads site.table, but the job has none; set spec.data.name to table")
@@ -176,7 +176,7 @@ class ClientSite:
     @property
     def min_cell(self) -> int:
         """The fewest rows that a group may have."""
-        return smallest_group(self._limits)
+        return self._limits.smallest_group
 
     @property
     def max_parameter_ratio(self) -> float:
@@ -220,7 +220,7 @@ class ClientSite:
     def _examples(self) -> int:
         """Return the weight of an answer without a training."""
         if self._table is not None:
-            return self._table.table_source.weight(len(self.table))
+            return self._table.weight(len(self.table))
         count = getattr(self._trainer, "num_examples", None)
         if count is None:
             raise TrainerError("this step does not train, so its weight is unknown; give the trainer num_examples")

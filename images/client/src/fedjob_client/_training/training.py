@@ -36,7 +36,7 @@ from fedjob_client._training.rounding import SAMPLE, rounded_away
 from fedjob_client._training.saved_models import in_types_of
 from fedjob_client._training.site import ClientSite, Train
 from fedjob_client._training.site_cache import SiteCache
-from fedjob_client._training.wrappers import inner_trainer, personal_of, script_of, table_of
+from fedjob_client._training.wrappers import first_preparation, inner_trainer, personal_of, prepare, script_of, table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import (
     ArchitectureError,
@@ -78,8 +78,6 @@ from fedjob_protocol.aggregator_api import (
 from fedjob_protocol.algorithms import Training
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import MAX_METRIC_NAME, MAX_METRICS
-from fedjob_workloads._tables.site.preprocessing import continued
-from fedjob_workloads._tables.site.trainer import prepare
 
 CPU_INFO: Final = Path("/proc/cpuinfo")
 MAX_KEPT_EPOCHS: Final = 1000
@@ -394,7 +392,7 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: StepTask) -> Enco
         Exception: The trainer raised it.
     """
     began = time.perf_counter()
-    preparation = task.preparation if given is None else continued(given.preparation, task.preparation)
+    preparation = first_preparation(trainer, given, task.preparation)
     prepare(trainer, preparation)
     params = checked_params(trainer.init(task.seed))
     if given is not None:

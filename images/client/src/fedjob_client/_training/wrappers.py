@@ -2,32 +2,29 @@
 
 The *inner* trainer is the one that the job names: a built-in one, or the user's. It has up to two wrappers::
 
-    TableTrainer -> Personal -> the inner trainer
+    SurveyedTrainer -> Personal -> the inner trainer
 
-`TableTrainer` holds data, such as a table, that the sites compare in a survey before round 1. It creates the rest of
+`SurveyedTrainer` holds data, such as a table, that the sites compare in a survey before round 1. It creates the rest of
 the chain only when it is *prepared*, that is, told how rows become examples. `Personal` keeps the layers of
-``model.exclude`` at the client. Code that has a `Loaded` job uses its properties ``table``, ``examples`` and ``inner``
+``model.exclude`` at the client. Code that has a `Loaded` job uses its properties ``table`` and ``inner``
 instead of these functions.
 """
 
 from typing import Any
 
 from fedjob_client._scripts.trainer import ScriptTrainer
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.personal import Personal
+from fedjob_client._training.surveyed import SurveyedTrainer
+from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_protocol._tables.summary import TABLE
 
 
-def table_of(trainer: Trainer | None) -> TableTrainer | None:
+def table_of(trainer: Trainer | None) -> SurveyedTrainer | None:
     """Return the wrapper that holds a table, images or texts; ``None`` if the trainer reads its data itself."""
-    return trainer if isinstance(trainer, TableTrainer) else None
-
-
-def examples_of(trainer: Trainer | None) -> ExampleTrainer | None:
-    """Return the wrapper that holds the data set ``images`` or ``texts``; ``None`` for all other data."""
-    return trainer if isinstance(trainer, ExampleTrainer) else None
+    return trainer if isinstance(trainer, SurveyedTrainer) else None
 
 
 def current_preparation(trainer: Trainer | None) -> Preparation | None:
@@ -58,6 +55,38 @@ def script_of(trainer: Trainer | None) -> ScriptTrainer | None:
     """Return the trainer that runs the job's script, if it has one. A script never has a table."""
     inner: object = trainer.inner if isinstance(trainer, Personal) else trainer
     return inner if isinstance(inner, ScriptTrainer) else None
+
+
+def prepare(trainer: Trainer, preparation: Preparation | None) -> None:
+    """Make a trainer ready for a model; raise `ArchitectureError` if only one of the two is for tables."""
+    if isinstance(trainer, SurveyedTrainer):
+        if preparation is None:
+            name = trainer.config.data.name
+            unknown = "columns" if name == TABLE else "classes"
+            raise ArchitectureError(f"the model was not trained on the data set {name}, so its {unknown} are not known")
+        trainer.prepare(preparation)
+    elif preparation is not None:
+        name = preparation.design.data_set or TABLE
+        raise ArchitectureError(f"the model was trained on the data set {name}, but this client has another one")
+
+
+def first_preparation(
+    trainer: Trainer, checkpoint: LoadedModel | None, surveyed: Preparation | None
+) -> Preparation | None:
+    """Return the preparation of the initial model. A job that starts from a checkpoint keeps its encoding of rows."""
+    if checkpoint is None:
+        return surveyed
+    table = table_of(trainer)
+    if table is None or checkpoint.preparation is None or surveyed is None:
+        return checkpoint.preparation
+    return table.continued(checkpoint.preparation, surveyed)
+
+
+def check_preparation(trainer: Trainer, preparation: Preparation | None) -> None:
+    """Apply `SurveyedTrainer.check_preparation`, if there is such a trainer."""
+    table = table_of(trainer)
+    if table is not None and preparation is not None:
+        table.check_preparation(preparation)
 
 
 def _without_table(trainer: Trainer) -> Trainer:

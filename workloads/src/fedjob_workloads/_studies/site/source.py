@@ -27,7 +27,7 @@ from fedjob_workloads._studies.site.strict_rules import ClearedRules, StrictRule
 from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import table_settings
-from fedjob_workloads._tables.site.rows import PreparedRows, smallest_group
+from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.source import TableJob, TableSource
 
 
@@ -98,7 +98,7 @@ class StudySource(TableSource):
         """Never read the file again with the server's kinds of columns: the rules have checked the first reading."""
 
     def _consent(self) -> Consent:
-        min_cell = smallest_group(self.limits)
+        min_cell = self.limits.smallest_group
         is_masked = secure_aggregation(self.config.privacy) is not None
         if self.offer is None:
             return Consent(min_cell=min_cell, is_masked=is_masked, clearance=self.clearance)

@@ -4,12 +4,12 @@
 which marks test rows, and which are personal. A guess is proposed only if the job gives that column no other use.
 """
 
-from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.site.personal_columns import personal_columns
 from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.site.trainer import table_of
 
 
 def proposed_roles(site: SiteTable) -> dict[str, str]:

@@ -19,7 +19,6 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._training.simulation import run_rounds
-from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Trainer
@@ -34,7 +33,7 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
-from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.site.trainer import TableTrainer, table_of
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of
 from fedjob_workloads._tables.survey.pooling import next_question, pool

@@ -8,9 +8,9 @@ from typing import Annotated
 
 from pydantic import Field
 
+from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client.data.dataset import Source
 from fedjob_protocol.declaration import built_in
-from fedjob_workloads._tables.data_set import NotSurveyedError
 from fedjob_workloads._tables.media.example_parameters import ColumnName, ExampleParameters
 
 

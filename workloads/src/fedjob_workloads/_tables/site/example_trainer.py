@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
-from fedjob_client.data.dataset import Split
+from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol._numerics.patients import has_repeats
@@ -23,7 +23,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Question
 from fedjob_protocol.config import ClientConfig, Role
-from fedjob_workloads._tables.site.example_table import ExampleTable
+from fedjob_workloads._tables.site.example_table import ExampleRows, ExampleTable
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.source import TableJob, TableSource
@@ -34,6 +34,7 @@ from fedjob_workloads._tables.site.trainer import TableTrainer
 class ExampleTrainer(TableTrainer):
     """A `TableTrainer` for the data sets ``images`` and ``texts``."""
 
+    has_examples = True
     table_source: "_ExampleSource"
 
     def __init__(
@@ -72,6 +73,11 @@ class ExampleTrainer(TableTrainer):
         if was_trained_on_columns or has_other_data:
             raise ArchitectureError(f"the model was trained on the data set {trained_on}, but this client has {here}")
         super().prepare(preparation)
+
+    @override
+    def held_out_groups(self) -> Array | None:
+        rows = self.site.test
+        return rows.groups[rows.numbers] if isinstance(rows, ExampleRows) and rows.listing.has_patients else None
 
     @override
     def check_evaluated_rows(self) -> None:
@@ -152,3 +158,8 @@ def _readers_of(data_set: str) -> str:
         return "a trainer"
     models.sort(key=lambda name: MODEL_TRAITS[name].generates_text)
     return f"{' or '.join(models)}, or a trainer"
+
+
+def examples_of(trainer: Trainer | None) -> ExampleTrainer | None:
+    """Return the wrapper that holds the data set ``images`` or ``texts``; ``None`` for all other data."""
+    return trainer if isinstance(trainer, ExampleTrainer) else None

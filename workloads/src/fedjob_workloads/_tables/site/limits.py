@@ -16,7 +16,7 @@ from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Algorithm, DisclosureError, State
-from fedjob_workloads._tables.site.rows import JoiningSite, PreparedRows, smallest_group
+from fedjob_workloads._tables.site.rows import JoiningSite, PreparedRows
 
 REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
 
@@ -35,7 +35,7 @@ def check_parameters(algorithm: str, parameters: int) -> None:
 
 def objections(algorithm: Algorithm, rows: PreparedRows, preparation: Preparation, limits: Disclosure) -> list[str]:
     """Return the algorithm's reason, if it has one, to refuse its first step."""
-    site = JoiningSite(table=rows, min_cell=smallest_group(limits), max_parameter_ratio=limits.max_parameter_ratio)
+    site = JoiningSite(table=rows, min_cell=limits.smallest_group, max_parameter_ratio=limits.max_parameter_ratio)
     try:
         algorithm.check_disclosure(State(preparation=preparation), site)
     except DisclosureError as error:

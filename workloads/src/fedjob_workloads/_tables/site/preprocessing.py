@@ -157,14 +157,12 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, 
     return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms), patients=rows.patients)
 
 
-def continued(stored: Preparation | None, surveyed: Preparation | None) -> Preparation | None:
+def continued(stored: Preparation, surveyed: Preparation) -> Preparation:
     """Return the preparation of a warm start: the ``stored`` model's encoding, with this job's settings.
 
     Raises:
         ArchitectureError: The model does not fit the tables that were ``surveyed``.
     """
-    if stored is None or surveyed is None:
-        return stored
     if stored.is_raw != surveyed.is_raw:
         raise ArchitectureError(
             "model.initFrom: only one of its model and the job's has trees; use the same model.name"

@@ -15,7 +15,6 @@ from typing import Any, Literal, NoReturn
 
 import numpy as np
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._models.family import Family
 from fedjob_client.data.dataset import Array, Dataset
 from fedjob_protocol._tables.keys import key_among
@@ -192,11 +191,6 @@ class JoiningSite:
 
     def train(self, **_: Any) -> Training:
         raise AlgorithmError("site.train may only be called in a round")
-
-
-def smallest_group(limits: Disclosure) -> int:
-    """Return the fewest patients that a group in an algorithm's answer may have."""
-    return 1 if limits.allow_small_groups else limits.min_cell
 
 
 @contextmanager

@@ -13,17 +13,22 @@ table stays closed until the sites have agreed on a clearance, and it announces 
 
 import logging
 from collections.abc import Callable
-from dataclasses import replace
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
 import numpy as np
+from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import until_epoch
 from fedjob_client._gpu import cuda_available
+from fedjob_client._policy.records import record_demand
+from fedjob_client._training.baseline_files import LoneModel
+from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.errors import ArchitectureError, ColumnError, DataError, RefusedError, SettingsError
+from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
 from fedjob_protocol._numerics.patients import has_repeats, patient_total
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -34,10 +39,13 @@ from fedjob_protocol._tables.summary import TABLE, Outcome, Question, SiteSummar
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_workloads._tables.reading.reader import load_libraries
+from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.declared import blank_summary, manifest_summary, summary_figures
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.preprocessing import continued
 from fedjob_workloads._tables.site.rare_counts import with_rare_counts
+from fedjob_workloads._tables.site.record_privacy import check_listed
 from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob
@@ -49,7 +57,7 @@ from fedjob_workloads._tables.survey.examples import noun
 _log = logging.getLogger(__name__)
 
 
-class TableTrainer:
+class TableTrainer(SurveyedTrainer):
     """Answers the survey; after `prepare`, passes every call on to the job's trainer.
 
     Args:
@@ -72,8 +80,6 @@ class TableTrainer:
         algorithm: Algorithm | None = None,
     ) -> None:
         self.config = config
-        self.preparation: Preparation | None = None
-        self.dataset: Dataset | None = None
         self.num_examples: int | None = None
         self._context = context
         self._make = make
@@ -160,13 +166,38 @@ class TableTrainer:
         return self.table_source.site
 
     @property
+    @override
     def limits(self) -> Disclosure:
-        """The limits on the statistics that leave this client in this job."""
         return self.table_source.limits
 
     @limits.setter
     def limits(self, limits: Disclosure) -> None:
         self.table_source.limits = limits
+
+    @property
+    @override
+    def clearance(self) -> Clearance | None:
+        return self.table_source.clearance
+
+    @override
+    def weight(self, rows: int) -> int:
+        return self.table_source.weight(rows)
+
+    @override
+    def answering(self, purpose: str) -> AbstractContextManager[None]:
+        gate = self.site.gate
+        return gate.answering(purpose) if gate else nullcontext()
+
+    @override
+    def has_comparable_rows(self, *, at_least: int) -> bool:
+        is_weight = self.num_examples == 1  # as under masks
+        rows = len(self.site.train.numbers) if is_weight else self.num_examples
+        if rows in range(at_least):
+            return False
+        data = self.config.data
+        if data.name != TABLE or data.partition is not None:
+            return True
+        return not _repeats_few_rows(self.site.train.table, at_least)
 
     @property
     def is_totalled(self) -> bool:
@@ -182,6 +213,7 @@ class TableTrainer:
             return "gpu"
         return "cpu"
 
+    @override
     def summary(self, question: Question) -> SiteSummary:
         """Answer the survey. With differential privacy, all but the number of rows comes from the manifest."""
         if self.config.privacy and self.config.privacy.differential:
@@ -206,17 +238,26 @@ class TableTrainer:
             return with_rare_counts(summary, self.site, question)
         return summary
 
+    @override
     def figures(self) -> tuple[SiteSummary, dict[str, int]]:
-        """Return the summary without figures, and this site's part in the secure sum that fills it."""
         blank = blank_summary(self.site, self.table_source.declared_columns)
         return blank, summary_figures(self.site, blank, self.summary(Question()))
 
-    def prepare(self, preparation: Preparation) -> None:
-        """Create the trainer for a model's preparation, unless it exists.
+    @override
+    def blinded_columns(self) -> frozenset[str]:
+        return self.site.blinded_columns
 
-        Raises:
-            ClientError: The table does not fit it, or the limits do not allow it.
-        """
+    @override
+    def continued(self, stored: Preparation, surveyed: Preparation) -> Preparation:
+        return continued(stored, surveyed)
+
+    @override
+    def check_preparation(self, preparation: Preparation) -> None:
+        if demand := record_demand(self.config):
+            check_listed(demand, self.site.design, preparation)
+
+    @override
+    def prepare(self, preparation: Preparation) -> None:
         if preparation == self.preparation:
             return
         self.workload_part.check_checkpoint(preparation)
@@ -255,19 +296,20 @@ class TableTrainer:
         self.dataset = dataset
         self._training_rows = training_rows
 
+    @override
     def prepared_rows(self) -> PreparedRows:
-        """Return the training rows for an algorithm."""
         if self.preparation is None:
             raise DataError("data table: there was no data check yet")
         return self.table_source.algorithm_view(self._training_rows(), self.preparation, self.dataset)
 
     @property
+    @override
     def prepared(self) -> Trainer:
-        """The job's trainer."""
         if self._trainer is None:
             raise DataError("data table: there was no data check yet")
         return self._trainer
 
+    @override
     def init(self, seed: int) -> Params:
         """Create the initial model; in float64 for an algorithm that neither trains nor grows it."""
         params = self.prepared.init(seed)
@@ -275,17 +317,40 @@ class TableTrainer:
             return params
         return {name: array.astype(np.float64) for name, array in params.items()}
 
+    @override
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train on the prepared rows."""
         return self.prepared.train(params, config)
 
+    @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:
         """Evaluate on the held-out rows, after `check_evaluated_rows`."""
         self.check_evaluated_rows()
         return self.prepared.evaluate(params, config)
 
+    @override
+    def snapshot(self) -> object:
+        return _Snapshot(self.site.train)
+
+    @property
+    @override
+    def holds_out(self) -> bool:
+        return self.site.holds_out
+
+    @override
+    def held_out_groups(self) -> Array | None:
+        return None
+
+    @override
+    def fit_alone(self, like: Params, ridge: float) -> LoneModel:
+        from fedjob_workloads._tables.site.own_fit import own_fit  # noqa: PLC0415 - few jobs need Newton's code
+
+        rows = self.prepared_rows()
+        assert self.preparation is not None
+        return own_fit(rows, self.preparation, like, ridge)
+
+    @override
     def check_evaluated_rows(self) -> None:
-        """Raise `ClientError` if the metrics of the held-out rows must not leave, as when these are too few."""
         assert self.dataset is not None
         # A client of the job's owner sends the metrics of an analysis however few its rows are. If it left them out,
         # a reader of the report could get them by subtracting the other sites' metrics from the totals.
@@ -298,9 +363,40 @@ class TableTrainer:
             remedy = "raise data.parameters.heldOut, or set data.parameters.testPath"
             raise ColumnError(f"{few} to evaluate, so their metrics stay here; {remedy}")
 
+    @override
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""
         return self.prepared.predict(params, inputs)
+
+
+@dataclass(frozen=True, slots=True)
+class _Snapshot:  # noqa: PLW1641 - it is only compared
+    rows: Rows
+
+    @override
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Snapshot) and _are_equal(self.rows, other.rows)
+
+
+def _are_equal(first: Rows, second: Rows) -> bool:
+    if first is second:
+        return True
+    if not np.array_equal(first.numbers, second.numbers):
+        return False
+    if first.table.columns.keys() != second.table.columns.keys():
+        return False
+    for key, column in first.table.columns.items():
+        other = second.table.columns[key]
+        if column.levels != other.levels or not np.array_equal(column.values, other.values, equal_nan=True):
+            return False
+    return True
+
+
+def _repeats_few_rows(table: Table, few: int) -> bool:
+    """Return whether a file only repeats a few rows, as one that spells out the counts of a two-by-two table."""
+    stride = table.rows // 1_000 + 1
+    rows = np.column_stack([column.values[::stride] for column in table.columns.values()])
+    return len(table.columns) == len(table.keys) and len(np.unique(rows, axis=0)) < few
 
 
 def awaits_clearance(table: TableTrainer) -> bool:
@@ -320,14 +416,6 @@ def _check_single_records(train: Rows) -> None:
         _log.warning("unit Record protects single rows, but by column %r patients have several; %s", key, remedy)
 
 
-def prepare(trainer: Trainer, preparation: Preparation | None) -> None:
-    """Make a trainer ready for a model; raise `ArchitectureError` if only one of the two is for tables."""
-    if isinstance(trainer, TableTrainer):
-        if preparation is None:
-            name = trainer.config.data.name
-            unknown = "columns" if name == TABLE else "classes"
-            raise ArchitectureError(f"the model was not trained on the data set {name}, so its {unknown} are not known")
-        trainer.prepare(preparation)
-    elif preparation is not None:
-        name = preparation.design.data_set or TABLE
-        raise ArchitectureError(f"the model was trained on the data set {name}, but this client has another one")
+def table_of(trainer: Trainer | None) -> TableTrainer | None:
+    """Return the trainer if it holds a table, images or texts; ``None`` if it reads its data itself."""
+    return trainer if isinstance(trainer, TableTrainer) else None

@@ -1,7 +1,6 @@
-"""The part ``trainer`` of a workload: the questions that a client asks about a job's trainer and its data.
+"""The questions that the code of tables asks the part ``trainer`` of studies, trees and fine-tuning.
 
-A workload's ``trainer.py`` has an object ``TRAINER``, of a subclass of `WorkloadTrainer`. The methods of the base class
-serve custom trainers and the engine's own models.
+The methods of `TableWorkload` serve custom trainers and the engine's own models.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -10,11 +9,11 @@ from pathlib import Path
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 from typing import Any, ClassVar, NamedTuple
 
+from fedjob_client._lifecycle.workload import WorkloadTrainer
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ArchitectureError
-from fedjob_client.trainer import Trainer, TrainerFactory
+from fedjob_client.trainer import Trainer
 from fedjob_protocol._federation import analyses
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._registry.builtin import STRATEGIES, WORKLOAD_OF_ALGORITHM
@@ -59,17 +58,13 @@ class NamedAnalysis(NamedTuple):
     """True if the steward has yet to decide on it."""
 
 
-class WorkloadTrainer:
-    """Creates a job's trainer, opens its table, and describes both to the commands that check a job."""
+class TableWorkload(WorkloadTrainer):
+    """Opens a job's table, and describes it to the commands that check a job."""
 
     table_type: ClassVar[type[SiteTable]] = SiteTable
     """The class that reads a file given only the model's name, as `fedjob partition` does."""
     has_costly_factory: ClassVar[bool] = False
     """True if `factory` may download files. `fedjob survey` then calls it once for all clients."""
-
-    def factory(self, config: ClientConfig) -> TrainerFactory:
-        """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
-        return BuiltinTrainer.from_context
 
     def open_table(self, job: TableJob) -> TableGuard:
         """Return the site's checks of the job, around the source that will read its table."""
@@ -140,7 +135,7 @@ class WorkloadTrainer:
         return None
 
 
-def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> WorkloadTrainer:
+def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) -> TableWorkload:
     """Return the part of a job's workload. In a simulation, ``algorithm`` replaces the one that the job names."""
     algorithm_name = config.site_algorithm.name
     for name in WORKLOAD_OF_ALGORITHM:
@@ -151,18 +146,13 @@ def trainer_part_of(config: ClientConfig, algorithm: Algorithm | None = None) ->
     # for another trainer, and get only the checks that were written for that model.
     belongs_to_model = algorithm_name in MODEL_OF_ALGORITHM
     if algorithm_name in WORKLOAD_OF_ALGORITHM and not belongs_to_model:
-        return part_of_job("trainer", WorkloadTrainer, None, algorithm_name)
+        return part_of_job("trainer", TableWorkload, None, algorithm_name)
     return trainer_part_of_model(None if config.trainer else config.model.name)
 
 
-def trainer_part_of_model(model: str | None) -> WorkloadTrainer:
+def trainer_part_of_model(model: str | None) -> TableWorkload:
     """Return the part of a built-in model's workload. Pass ``None`` for a custom trainer."""
-    return part_of_job("trainer", WorkloadTrainer, model, None)
-
-
-def built_in_factory(config: ClientConfig) -> TrainerFactory:
-    """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
-    return trainer_part_of_model(config.model.name).factory(config)
+    return part_of_job("trainer", TableWorkload, model, None)
 
 
 def cohort_rows(project: Project, table: Table, since: Array | None = None, epoch: int = 0) -> CohortRows:
@@ -173,8 +163,8 @@ def cohort_rows(project: Project, table: Table, since: Array | None = None, epoc
     raise AssertionError("no workload computes formulas")
 
 
-def parts_with_formulas() -> Iterator[WorkloadTrainer]:
+def parts_with_formulas() -> Iterator[TableWorkload]:
     """Yield the parts of the workloads that belong to no model. Those of models may take long to import."""
     for algorithm in WORKLOAD_OF_ALGORITHM:
         if algorithm not in MODEL_OF_ALGORITHM:
-            yield part_of_job("trainer", WorkloadTrainer, None, algorithm)
+            yield part_of_job("trainer", TableWorkload, None, algorithm)

@@ -20,7 +20,6 @@ from fedjob_client._policy.offers import CSV
 from fedjob_client._policy.policy import Allowance, SiteData, SitePolicy, query_of
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._policy.records import record_demand
-from fedjob_client._training.wrappers import examples_of, table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.errors import ColumnError, DataError, RefusedError
@@ -32,8 +31,8 @@ from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_workloads._tables.csv.table import _rows
 from fedjob_workloads._tables.reading.options import format_among
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer, examples_of
+from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance, table_of
 from fedjob_workloads._tables.strict.examples import check_examples
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet

@@ -1,0 +1,45 @@
+"""The part ``trainer`` of a workload: the questions that a client asks about a job's trainer and its data.
+
+A workload's ``trainer.py`` has an object ``TRAINER``, of a subclass of `WorkloadTrainer`. The workload of a built-in
+model answers `factory`, and that of the data set answers the rest.
+"""
+
+# ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
+from collections.abc import Callable
+
+from fedjob_client._lifecycle.provenance import ProvenanceTracker
+from fedjob_client._training.surveyed import SurveyedTrainer
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.errors import DataError
+from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory
+from fedjob_protocol._registry.workloads import part_of_data, part_of_job
+from fedjob_protocol.config import ClientConfig
+
+
+class WorkloadTrainer:
+    """The defaults serve the engine's own models and data sets."""
+
+    def factory(self, config: ClientConfig) -> TrainerFactory:
+        """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
+        return BuiltinTrainer.from_context
+
+    def surveyed_trainer(
+        self,
+        data_set: str,
+        config: ClientConfig,
+        context: ClientContext,
+        make: Callable[[ClientContext], Trainer],
+        provenance: ProvenanceTracker,
+    ) -> SurveyedTrainer:
+        """Return the trainer that answers the survey of a data set, and then calls ``make``; raise `ClientError`."""
+        raise DataError(f"data {data_set}: has no data check, but the trainer needs one; use another data set")
+
+
+def built_in_factory(config: ClientConfig) -> TrainerFactory:
+    """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
+    return part_of_job("trainer", WorkloadTrainer, config.model.name, None).factory(config)
+
+
+def data_part(data_set: str) -> WorkloadTrainer:
+    """Return the part of the workload that reads a data set."""
+    return part_of_data("trainer", WorkloadTrainer, data_set)
