@@ -8,6 +8,7 @@ import pytest
 import torch
 import transformers
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
 from fedjob_client._lifecycle.workload import built_in_factory
 from fedjob_client.data.dataset import Dataset, Split
@@ -247,7 +248,7 @@ def test_a_base_of_16_bits_trains_float32_adapters_and_exports_them_unrounded(ba
     trainer = trainer_of(name, data, lora={"baseType": "BFloat16"}, **parameters)
     frozen = [item for item in trainer.model.parameters() if item.ndim > 1 and not item.requires_grad]
     assert {item.dtype for item in frozen} == {torch.bfloat16}
-    assert {item.dtype for item in trainer._fedjob_tensors().values()} == {torch.float32}
+    assert {item.dtype for item in adapter_of(trainer).module_tensors().values()} == {torch.float32}
     params, _ = trained(trainer, epochs=3)
     loss = trainer.evaluate(params, EVALUATION)["loss"]
     assert loss < trainer.evaluate(trainer.init(0), EVALUATION)["loss"]

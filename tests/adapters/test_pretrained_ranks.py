@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 import torch
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client.torch._ranks.processes import processes
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol._runtime.gpus import GPUS_VARIABLE
@@ -29,7 +30,7 @@ def updates(name, kind, folder, monkeypatch, lora):
     one = trainer.train(params, config)
     monkeypatch.setenv(GPUS_VARIABLE, "2")
     two = trainer.train(params, config)
-    assert (len(processes().ids), two.num_examples, trainer._fedjob_idle_gpus()) == (1, 11, None)
+    assert (len(processes().ids), two.num_examples, adapter_of(trainer).idle_gpus()) == (1, 11, None)
     return one, two
 
 

@@ -8,6 +8,7 @@ from importlib import import_module
 import pytest
 import torch
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client.errors import SettingsError
 from fedjob_client.torch import _device as device
 from fedjob_client.trainer import TrainConfig
@@ -87,9 +88,9 @@ def test_stored_tensors_of_another_gpu_are_loaded_to_the_own_gpu(monkeypatch):
 )
 def test_only_a_trainer_that_surely_uses_one_gpu_says_so_before_it_trains(own, monkeypatch, more, role, expected):
     trainer = own(more, role=role)
-    assert trainer._fedjob_idle_gpus() is None
+    assert adapter_of(trainer).idle_gpus() is None
     monkeypatch.setenv(GPUS_VARIABLE, "2")
-    assert trainer._fedjob_idle_gpus() == expected
+    assert adapter_of(trainer).idle_gpus() == expected
 
 
 @pytest.mark.parametrize(
@@ -103,10 +104,10 @@ def test_an_own_loop_is_measured_if_it_steps_here(own, selected, monkeypatch, st
     trainer = own(FIT)
     trainer.train(trainer.init(0), TrainConfig(round=1))
     named = "uses 1 of 2 GPUs; use the default fit with splits_batches = True in Own, or set gpus: 1"
-    assert (trainer._fedjob_idle_gpus(), selected) == (named if is_named else None, [])
+    assert (adapter_of(trainer).idle_gpus(), selected) == (named if is_named else None, [])
 
 
 def test_a_variable_that_is_no_number_is_refused(own, monkeypatch):
     monkeypatch.setenv(GPUS_VARIABLE, "-1")
     with pytest.raises(SettingsError, match="FEDJOB_GPUS is '-1'; set it to a whole number or visible"):
-        own()._fedjob_idle_gpus()
+        adapter_of(own()).idle_gpus()

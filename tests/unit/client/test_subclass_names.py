@@ -15,14 +15,14 @@ from tests.unit.client.builders import a_context
 CLIENT = ROOT / "images/client/src/fedjob_client"
 PROTOCOL = ROOT / "protocol/src/fedjob_protocol"
 MODULES_WITH_BASES = [
-    *(CLIENT / name for name in ("trainer.py", "sklearn.py", "builtin.py")),
+    *(CLIENT / name for name in ("_adapter.py", "trainer.py", "sklearn.py", "builtin.py")),
     *(CLIENT / name for name in ("torch/_trainer.py", "flower/_client_app.py")),
     *(PROTOCOL / name for name in ("algorithms/_interface.py", "declaration.py", "wire.py", "_codes/errors.py")),
     CLIENT / "errors.py",
     *sorted(PROTOCOL.glob("strategies/*.py")),
 ]
 """They are read, since some need a library to be imported."""
-USERS_NAME = re.compile(r"_(?!fedjob_|value_$)[a-zA-Z]\w*")  # an Enum has to set _value_
+USERS_NAME = re.compile(r"_(?!value_$)[a-zA-Z]\w*")  # an Enum has to set _value_
 USERS_OBJECT = re.compile(r"trainer|inner|kind|algorithm|strategy")
 
 
@@ -63,7 +63,7 @@ def test_no_such_name_is_looked_up_in_a_users_object():
     lookup = re.compile(r"""(?:(?:get|set|has)attr\(([\w.()]+), |vars\(([\w.]+)\)(?:\[|\.\w+\())"(\w+)""")
     sources = [path.read_text(encoding="utf-8") for folder in (CLIENT, PROTOCOL) for path in folder.rglob("*.py")]
     names = {name for *owner, name in lookup.findall("\n".join(sources)) if USERS_OBJECT.search("".join(owner))}
-    assert "_fedjob_check_settings" in names
+    assert "__adapter__" in names
     names.remove("_val_check_time_interval")  # Lightning's own, read from its Trainer
     names.remove("_tr_loss")  # likewise, transformers' own
     assert list(filter(USERS_NAME.fullmatch, names)) == []

@@ -9,17 +9,15 @@ from typing import Any, NoReturn
 from typing_extensions import override
 
 from fedjob_agent._pods.training_pod import TrainingPod
+from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client.trainer import ClientContext, Params, TrainConfig
-from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._records.model_signature import Meaning
 
 
-class StandIn:
+class StandIn(Adapted):
     """Has the attributes of the pod's trainer. Its steps go through `PodRound` and `PodStatistic`."""
-
-    _fedjob_keeps_nothing = True
 
     def __init__(self, pod: TrainingPod, context: ClientContext) -> None:
         if pod.facts.needs_survey and context.dataset is None:
@@ -36,12 +34,9 @@ class StandIn:
         """The device of the pod's trainer."""
         return self._pod.facts.backend
 
-    @property
-    def _fedjob_halves(self) -> Halves:
-        return self._pod.facts.halves
-
-    def _fedjob_only_reads_params(self, method: str) -> bool:
-        return method in self._pod.facts.only_reads
+    @override
+    def __adapter__(self) -> Adapter:
+        return Adapter(keeps_nothing=True, only_reads=self._pod.facts.only_reads, halves=self._pod.facts.halves)
 
     def init(self, seed: int) -> NoReturn:
         """Refuse, since only the pod computes."""

@@ -13,7 +13,9 @@ from types import MappingProxyType
 from typing import Any, Final
 
 import numpy as np
+from typing_extensions import override
 
+from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client._cuda.choice import TrainOnGpu, checked_gpu_training, choose_training
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.sparse import is_sparse
@@ -75,7 +77,7 @@ def make_model(name: str, parameters: Mapping[str, Any] = MappingProxyType({})) 
     return model
 
 
-class BuiltinTrainer:
+class BuiltinTrainer(Adapted):
     """Trains a built-in model; implements `fedjob_client.trainer.Trainer`.
 
     Args:
@@ -187,8 +189,8 @@ class BuiltinTrainer:
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Train with mini-batches, or with full batches if the batch size is at least the number of examples."""
         self.__check_shapes(params)
-        sizes = None if config.correction is None else dict.fromkeys(params, self._fedjob_step_size(config))
-        validate = self._fedjob_validation
+        sizes = None if config.correction is None else dict.fromkeys(params, _step_size(config, len(self.__train)))
+        validate = self.__validation()
         with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the result is checked as a whole
             if self.__gpu is not None:
                 trained, metrics = self.__gpu(params, config, validate)
@@ -209,15 +211,11 @@ class BuiltinTrainer:
         if self.__gpu is not None:
             self.__choice = None, reason
 
-    def _fedjob_model_and_gpu(self) -> tuple[Model, bool]:
-        """Return the model, and whether it trains on a GPU, for ``training.vectorize``."""
-        return self.__model, self.__gpu is not None
+    @override
+    def __adapter__(self) -> Adapter:
+        return Adapter(keeps_nothing=type(self) is BuiltinTrainer, validation=self.__validation)
 
-    def _fedjob_step_size(self, config: TrainConfig) -> float:
-        return _step_size(config, len(self.__train))
-
-    @property
-    def _fedjob_validation(self) -> Validate | None:
+    def __validation(self) -> Validate | None:
         return self.__validate if self.__validates and self.__has_enough_patients(self.__test) else None
 
     def __has_enough_patients(self, test: Split) -> bool:

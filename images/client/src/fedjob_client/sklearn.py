@@ -18,7 +18,9 @@ import warnings
 from typing import Any, Final, cast
 
 import numpy as np
+from typing_extensions import override
 
+from fedjob_client._adapter import Adapted
 from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client.data.dataset import Dataset
@@ -32,7 +34,7 @@ LAYERED: Final = ("coefs_", "intercepts_")
 """Attributes of perceptrons, a list of arrays each."""
 
 
-class SklearnTrainer:
+class SklearnTrainer(Adapted):
     """Trainer of an estimator. Implement `make_estimator`; you may override `load_data`."""
 
     def __init__(self, context: ClientContext) -> None:
@@ -69,8 +71,8 @@ class SklearnTrainer:
         return {name: np.zeros_like(array) for name, array in params.items()} if is_linear else params
 
     @classmethod
-    def _fedjob_check_settings(cls, config: TrainingConfig) -> None:
-        """Refuse at the client's start what `train` would."""
+    @override
+    def __check_settings__(cls, config: TrainingConfig) -> None:
         if cls.train is SklearnTrainer.train:
             _refuse_steps(config)
 

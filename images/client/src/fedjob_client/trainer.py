@@ -14,6 +14,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias, cast, runtime_checkable
 
+from fedjob_client._adapter import adapter_within
 from fedjob_client._datasets.column_order import ColumnOrder
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.downloads import local_copy
@@ -273,9 +274,7 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
     missing = [method for method in ("init", "train") if not callable(getattr(trainer, method, None))]
     if missing:
         raise TrainerError(f"trainer {name} has no method {' and no method '.join(missing)}")
-    # A TorchTrainer notes its module as the constructors have left it, before a stored state changes it.
-    end_construction = getattr(trainer, "_fedjob_end_construction", _ignore)
-    end_construction()
+    adapter_within(trainer).end_construction()
     return cast("Trainer", trainer)
 
 

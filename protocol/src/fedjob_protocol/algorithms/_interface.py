@@ -91,7 +91,7 @@ class State:
         return replace(self, conclusion=message[:MAX_MESSAGE])
 
     @cached_property
-    def _fedjob_derived(self) -> dict[object, Any]:
+    def __derived__(self) -> dict[object, Any]:
         """The results of `derived`, by function. It is no field, so `replace` does not carry them over."""
         return {}
 
@@ -101,7 +101,7 @@ ValueT = TypeVar("ValueT")
 
 def derived(state: State, function: Callable[[State], ValueT]) -> ValueT:
     """Return the result of a pure function of a state. It is computed once, and lives as long as that state."""
-    results: dict[object, ValueT] = state._fedjob_derived  # noqa: SLF001 - hidden from users' algorithms
+    results: dict[object, ValueT] = state.__derived__
     if function not in results:
         results[function] = function(state)
     return results[function]

@@ -6,6 +6,7 @@ import weakref
 import numpy as np
 import pytest
 
+from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client._training.copies import lent
 from fedjob_client._training.encoding import encode_update
 from fedjob_client._training.model_files import decoded
@@ -110,9 +111,9 @@ def test_an_overflow_is_told_from_them():
 
 
 def test_a_wrapper_of_a_trainer_that_only_reads_gets_copies():
-    class Reader:
-        def _fedjob_only_reads_params(self, method):
-            return True
+    class Reader(Adapted):
+        def __adapter__(self):
+            return Adapter(only_reads=["train"])
 
     class Wrapper:
         def __getattr__(self, name):

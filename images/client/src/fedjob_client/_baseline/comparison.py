@@ -13,6 +13,7 @@ from functools import partial
 
 import numpy as np
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._baseline.figures import Evaluated, compared_metrics, confusions, rocs
 from fedjob_client._baseline.keeping import keep
 from fedjob_client._baseline.outcomes import Outcomes, with_outcomes
@@ -129,6 +130,6 @@ def _patients(job: Loaded, outcomes: Outcomes) -> Array | None:
     if patients is None:
         return None
     if outcomes.weights is not None:  # a trainer that weights its examples leaves out those without weight
-        return np.asarray(patients[list(job.inner._fedjob_evaluated_rows())])  # noqa: SLF001 - our own
+        return np.asarray(patients[list(adapter_of(job.inner).evaluated_rows())])
     is_in_order = outcomes.y is not None and np.array_equal(outcomes.y, test.y)
     return patients if is_in_order else patients[:0]

@@ -3,12 +3,6 @@
 A trainer's ``evaluate`` returns only means, but the intervals and curves of ``training.localBaseline`` need the outcome
 of each example. A trainer may declare them as ``example_metrics``. Otherwise they are read from the calls of a
 `TorchTrainer`'s ``forward``, or computed with ``predict`` for built-in models and scikit-learn.
-
-A workload's `TorchTrainer` can help with three methods:
-
-- ``_fedjob_example_outcomes(batch, outputs, targets)`` returns the loss, accuracy and weight of each example;
-- ``_fedjob_evaluated_rows()`` goes with it, and returns the positions of the examples that an evaluation uses;
-- ``_fedjob_held_out_labels()`` returns the labels, if ``forward`` does not.
 """
 
 import sys
@@ -19,6 +13,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._training.torch_lookup import is_torch_trainer
 from fedjob_client._training.wrappers import current_preparation, inner_trainer
 from fedjob_client.builtin import EVALUATION_ROWS, BuiltinTrainer
@@ -113,7 +108,7 @@ class _ForwardWatcher:
     def __init__(self, trainer: Any) -> None:
         self._trainer = trainer
         self._forward = trainer.forward
-        self._is_weighted = hasattr(type(trainer), "_fedjob_example_outcomes")
+        self._adapter = adapter_of(trainer)
         self._parts: list[tuple[Array, ...] | None] = []
 
     def __call__(self, batch: Any) -> Any:
@@ -121,10 +116,7 @@ class _ForwardWatcher:
         part = None
         # A user's outputs may have any form.
         with suppress(AttributeError, IndexError, RuntimeError, TrainerError, TypeError, ValueError):
-            if self._is_weighted:
-                part = self._trainer._fedjob_example_outcomes(batch, *result)  # noqa: SLF001 - our own
-            else:
-                part = self._of_rows(batch, *result)
+            part = (self._adapter.example_outcomes or self._of_rows)(batch, *result)
         self._parts.append(part)
         return result
 
@@ -153,13 +145,13 @@ class _ForwardWatcher:
         if not parts or len(parts) < len(self._parts) or len({part[0].shape[1:] for part in parts}) > 1:
             return Outcomes()
         columns = [np.concatenate(column) for column in zip(*parts, strict=True)]
-        if self._is_weighted:
+        if self._adapter.example_outcomes:
             losses, accuracies, weights = columns
             return Outcomes(values={"loss": losses, "accuracy": accuracies}, weights=weights.astype(np.float64))
         if len(columns) == 1:
             (squared_errors,) = columns
             return Outcomes(values={"loss": squared_errors})
         log_probabilities, labels = columns
-        if not len(labels) and hasattr(type(self._trainer), "_fedjob_held_out_labels"):
-            labels = self._trainer._fedjob_held_out_labels()  # noqa: SLF001 - our own
+        if not len(labels) and self._adapter.held_out_labels:
+            labels = self._adapter.held_out_labels()
         return _of_classes(log_probabilities, labels)

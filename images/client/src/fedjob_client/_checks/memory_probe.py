@@ -80,12 +80,13 @@ def measure(question: NeedQuestion) -> Need:
 
 def _exercise(trainer: Any, training: TrainingConfig, seed: int) -> tuple[int, bool]:
     """Return the bytes of the job's model, and whether the default loop of `TorchTrainer` could take its steps."""
-    from fedjob_client.trainer import TrainConfig  # noqa: PLC0415 - imports NumPy
+    from fedjob_client._adapter import adapter_of  # noqa: PLC0415 - imports NumPy
+    from fedjob_client.trainer import TrainConfig  # noqa: PLC0415
 
     module = sys.modules.get("fedjob_client.torch._trainer")
     if module is None or not isinstance(trainer, module.TorchTrainer):
         return sum(array.nbytes for array in trainer.init(seed).values()), False
-    params = module._arrays(trainer._fedjob_tensors())  # noqa: SLF001 - init would create a second module
+    params = module._arrays(adapter_of(trainer).module_tensors())  # noqa: SLF001 - init would create a second module
     size = sum(array.nbytes for array in params.values())
     batches_per_step = min(training.gradient_accumulation or 1, 2)
     short = {"epochs": 1, "local_steps": None, "gradient_accumulation": batches_per_step}

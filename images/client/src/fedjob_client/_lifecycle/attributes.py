@@ -8,7 +8,6 @@ stores those that differ. Of a `TorchTrainer`, the plain attributes of all layer
 import copyreg
 import sys
 from dataclasses import dataclass
-from types import ModuleType
 from typing import Any, Final
 
 from fedjob_client._training.torch_lookup import (
@@ -16,7 +15,6 @@ from fedjob_client._training.torch_lookup import (
     torch_trainer_class,
     torch_trainer_module,
 )
-from fedjob_client.builtin import BuiltinTrainer
 
 FROZEN: Final = "requires_grad of model"
 """The name under which the ``requires_grad`` flags of all parameters count as one attribute."""
@@ -42,27 +40,6 @@ class Attributes:
     """Objects that every new trainer has too, and whose content needs no storing."""
     structure: object = None
     """The layers, parameter types and hook counts of a module. A change of these cannot be stored."""
-
-
-def keeps_nothing(trainer: Any) -> bool:
-    """Return whether a trainer is one of ours that has no state, or stores it itself.
-
-    The trainer of a workload declares this with ``_fedjob_keeps_nothing``. The public classes are compared exactly,
-    because a user's subclass may add state.
-    """
-    kind = type(trainer)
-    if kind is BuiltinTrainer or getattr(kind, "_fedjob_keeps_nothing", False):
-        return True
-    flower = _flower_adapter()
-    return flower is not None and kind is flower.App
-
-
-def stores_itself(trainer: Any) -> bool | None:
-    """Return whether a Flower app has stored a ``context.state``; ``None`` for other trainers."""
-    flower = _flower_adapter()
-    if flower is None or not isinstance(trainer, flower.App):
-        return None
-    return bool(trainer._fedjob_states)  # noqa: SLF001 - our own
 
 
 def seeds_each_training(trainer: Any) -> bool:
@@ -161,8 +138,3 @@ def _owner_of(name: str, trainer: Any, fresh: Attributes) -> tuple[Any, str]:
 
 def _slots(owner: Any) -> list[str]:
     return copyreg._slotnames(type(owner))  # type: ignore[attr-defined,no-any-return]  # noqa: SLF001 - as pickle does
-
-
-def _flower_adapter() -> ModuleType | None:
-    """Return the module of the trainer for Flower apps, if it is imported. Flower is optional."""
-    return sys.modules.get("fedjob_client.flower._client_app")

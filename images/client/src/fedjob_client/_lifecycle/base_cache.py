@@ -5,7 +5,7 @@ The host's loader passes the trainer's factory through `BaseCache.wrap`. The con
 
 - A user's class with ``shared = "trainable"`` may build another module for each client. So a client's first module is
   always its own, and it gets copies only of a *template* that had the same fingerprint.
-- A workload's class may declare ``_fedjob_has_common_model``: its module depends only on the number of classes. Then
+- A workload's class may declare ``__has_common_model__``: its module depends only on the number of classes. Then
   only the first trainer loads it.
 
 If a copy could behave differently from the original, the cache switches itself off and logs why.
@@ -21,6 +21,7 @@ from typing import Any, Final, TypeAlias
 
 import xxhash
 
+from fedjob_client._adapter import adapted_class, adapter_of
 from fedjob_client._lifecycle.attributes import Attributes, has_tensor_hooks
 from fedjob_client._lifecycle.fingerprints import Snapshot, array_digest, is_array
 from fedjob_client._lifecycle.generators import States, current_states, set_states
@@ -80,7 +81,7 @@ class BaseCache:
 
     def wrap(self, factory: TrainerFactory) -> TrainerFactory:
         """Return a factory that uses the cache, if the class is one whose trainings leave the base unchanged."""
-        if isinstance(factory, partial) and getattr(factory.func, "_fedjob_has_common_model", False):
+        if isinstance(factory, partial) and adapted_class(factory.func).__has_common_model__:
             return partial(self._construct_with_common_model, factory)
         if not _keeps_base_frozen(factory):
             return factory
@@ -198,9 +199,9 @@ class BaseCache:
     def _admit(self, trainer: Any, template: _Template) -> None:
         """Keep a template, unless the rest of the constructor has changed the base, or a training would."""
         frozen = list(_frozen(template.values["model"]))
-        # `_fedjob_fates` caches which tensors are shared, personal or frozen. The constructor may have changed that.
-        vars(trainer).pop("_fedjob_fates", None)
-        trained_tensors = trainer._fedjob_tensors().values()  # noqa: SLF001 - not for subclasses
+        adapter = adapter_of(trainer)
+        adapter.end_construction()  # the constructor may have changed which tensors are frozen
+        trained_tensors = adapter.module_tensors().values()
         trained_addresses = {tensor.data_ptr() for tensor in trained_tensors}
         trains_base = any(parameter.data_ptr() in trained_addresses for parameter in frozen)
         if trains_base or [array_digest(parameter) for parameter in frozen] != template.frozen_digests:

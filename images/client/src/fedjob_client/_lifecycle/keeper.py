@@ -23,7 +23,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob_client._lifecycle.attributes import keeps_nothing, seeds_each_training, stores_itself
+from fedjob_client._adapter import adapter_of
+from fedjob_client._lifecycle.attributes import seeds_each_training
 from fedjob_client._lifecycle.generators import States, current_states, moved_states, set_states
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.rates import check_rates, rates_in
@@ -180,7 +181,7 @@ class StateKeeper:
             return True
         if not self._profile.keeps_nothing or self._settings.is_declared:
             return False
-        return not stores_itself(self._trainer)
+        return not self._has_own_state
 
     def create(self, make: Callable[[], Trainer]) -> Trainer:
         """Create the trainer; within a step, with the state that the step starts from.
@@ -191,7 +192,7 @@ class StateKeeper:
         profile = self._profile
         self.release()
         trainer = make()
-        profile.keeps_nothing = keeps_nothing(inner_trainer(trainer))
+        profile.keeps_nothing = adapter_of(inner_trainer(trainer)).keeps_nothing
         # Without a `state_dict`, the state is inferred from the attributes that a step changes.
         is_inferred = not (profile.keeps_nothing or isinstance(inner_trainer(trainer), Stateful))
         is_hosted_step = self._settings.is_dropped and self.step is not None
@@ -356,13 +357,19 @@ class StateKeeper:
         return [_gone if id(reference()) in covered else reference for reference in seeded]
 
     @property
+    def _has_own_state(self) -> bool:
+        """True if a Flower app has stored a ``context.state``."""
+        has_own_state = adapter_of(self._trainer).has_own_state
+        return has_own_state is not None and has_own_state()
+
+    @property
     def _has_other_files(self) -> bool:
         """True if a training stores something beside the state file, such as personal layers."""
-        return self._settings.is_declared or bool(stores_itself(self._trainer))
+        return self._settings.is_declared or self._has_own_state
 
     @property
     def _may_have_state(self) -> bool:
-        is_flower_app = stores_itself(self._trainer) is not None
+        is_flower_app = adapter_of(self._trainer).has_own_state is not None
         return self._settings.is_declared or is_flower_app or not self._profile.keeps_nothing
 
     def _files_for(self, step: Step) -> StateFiles:
@@ -474,7 +481,7 @@ class StateKeeper:
         needs_values = after.has_values and not (self._state and self._state.is_dispensable)
         names = [*after.changed, *after.removed] if needs_values else []
         declaration.check(
-            names=["context.state"] if stores_itself(self._trainer) else names,
+            names=["context.state"] if self._has_own_state else names,
             has_drawn=is_training(self.step) and self._has_drawn(before, after),
         )
 
@@ -492,7 +499,7 @@ class StateKeeper:
         if settings.is_private and not settings.is_temporary:  # the answer is sent, so it must not depend on the data
             return is_training(self.step) and self._may_have_state
         needs_values = after.has_values and not (self._state and self._state.is_dispensable)
-        if needs_values or stores_itself(self._trainer):
+        if needs_values or self._has_own_state:
             return True
         return is_training(self.step) and (settings.is_declared or self._has_drawn(before, after))
 

@@ -10,9 +10,9 @@ import logging
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from importlib import import_module
 from typing import Any, Final, TypeVar
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._lifecycle.class_numbers import (
     Classes,
     as_classes,
@@ -98,7 +98,7 @@ class MeaningTracker:
 
     def _signature(self, trainer: Any, classes: Classes | None) -> Meaning | None:
         meaning = self._read_base(trainer) or Meaning()
-        if classes and not _has_personal_classes(trainer):
+        if classes and not adapter_of(_inner(trainer)).has_personal_output():
             numbering = numbering_of(classes, hides_names=self._hides_names)
             meaning = meaning.model_copy(update={"classes": numbering})
         is_empty = not (meaning.classes or meaning.base or meaning.frozen)
@@ -158,11 +158,10 @@ class MeaningTracker:
 
 def check_adapter(trainer: Any) -> None:
     """Raise `TrainerError` if a trainer's adapter would not fit its base outside the job."""
-    inner = _inner(trainer)
-    if is_torch_trainer(inner) and "peft" in sys.modules:
+    if "peft" in sys.modules:
         states = current_states()  # the check must not change the global random numbers
         try:
-            import_module("fedjob_client.torch._adapter").check_loadable(inner)
+            adapter_of(_inner(trainer)).check_export()
         finally:
             set_states(states)
 
@@ -174,13 +173,7 @@ def _base_signature(trainer: Any) -> Meaning:
         declared = declared.hex()
     if isinstance(declared, str | int):
         return Meaning(base=hashed(str(declared), 32))
-    if script := script_of(trainer):
-        return Meaning(frozen=script.ready.model.frozen)
-    if is_torch_trainer(trainer) and trainer.shared != "all":
-        # For each tensor, whether it is shared, personal or frozen.
-        roles = trainer._fedjob_fates  # noqa: SLF001 - our own
-        return Meaning(frozen=_frozen_tensors().sketch_of(trainer.model, roles))
-    return Meaning()
+    return Meaning(frozen=adapter_of(trainer).frozen())
 
 
 def _related_numberings(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
@@ -209,24 +202,9 @@ def _ask_for_held_out(trainer: Any) -> None:
             inner.make_loader("test", 1, sys.modules["torch"].Generator())
 
 
-def _has_personal_classes(trainer: Any) -> bool:
-    """Return whether the output layer stays at the client, which may then number its classes as it likes."""
-    if script := script_of(trainer):
-        return script.ready.model.has_personal_output
-    inner = _inner(trainer)
-    if not is_torch_trainer(inner):
-        return False
-    roles = inner._fedjob_fates  # noqa: SLF001 - our own
-    return bool(_frozen_tensors().has_personal_output(inner.model, roles))
-
-
 def _inner(trainer: Any) -> Any:
     """Return the user's trainer; ``None`` while it waits for the job's survey of the sites' data."""
     return inner_trainer(trainer) if is_prepared(trainer) else None
-
-
-def _frozen_tensors() -> Any:
-    return import_module("fedjob_client.torch._frozen")  # it needs PyTorch
 
 
 def _pairs(classes: Classes) -> Iterable[tuple[int, str]]:

@@ -2,7 +2,7 @@
 
 A pickle cannot be rewritten without the user's classes, so its names are translated while it is read. Up to 0.4.0,
 our modules had other paths. Up to 0.3.0, the private attributes of our trainers began with one underscore, such as
-``_model`` for ``_BuiltinTrainer__model``.
+``_model`` for ``_BuiltinTrainer__model``. Up to 0.5.0, some began with ``_fedjob_``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -40,31 +40,25 @@ def current_module(stored: str) -> str:
     return _MOVED.get(stored, stored)
 
 
-def _with_prefix(prefix: str, names: str) -> dict[str, str]:
-    return {f"_{name}": f"{prefix}{name}" for name in names.split()}
-
-
-RENAMED: Final[Mapping[str, Mapping[str, str]]] = {
-    "fedjob_client.builtin.BuiltinTrainer": {
-        **_with_prefix("_BuiltinTrainer__", "model device threads validates preparation min_cell choice"),
-        **_with_prefix("_BuiltinTrainer__", "train test shapes full_gradient convolution_work compiled_cnn"),
-    },
-    "fedjob_client.flower._client_app.App": {
-        **_with_prefix("_App__", "seed index parameters weight_key run_config stage files"),
-        **_with_prefix("_App__", "client clients node evaluate_fn infinite"),
-        **_with_prefix("_fedjob_", "states"),
-    },
-    "fedjob_client.torch._trainer.TorchTrainer": {
-        **_with_prefix("_fedjob_", "initial buffers first_modes write_marks fates"),
-        **_with_prefix("_fedjob_", "scratch_buffers stepped_on_cpu gpus_seen test_loader_examples"),
-    },
+_PRIVATE: Final[Mapping[str, str]] = {
+    "fedjob_client.builtin.BuiltinTrainer": (
+        "model device threads validates preparation min_cell choice "
+        "train test shapes full_gradient convolution_work compiled_cnn"
+    ),
+    "fedjob_client.flower._client_app.App": (
+        "seed index parameters weight_key run_config stage files client clients node evaluate_fn infinite states"
+    ),
+    "fedjob_client.torch._trainer.TorchTrainer": (
+        "initial buffers first_modes write_marks fates halves "
+        "scratch_buffers stepped_on_cpu gpus_seen test_loader_examples"
+    ),
 }
-"""By class: the current name of each released attribute."""
+"""By class: its released private attributes, without any prefix."""
 
 
 def renamed_since(kept: Kept, trainer: Any) -> Mapping[str, str]:
     """Return the current names for a trainer's stored state; none if the state has them already."""
-    current_names = _current_names(trainer.__class__)
+    current_names = _current_names(trainer.__class__, _prefix_among(kept.shared))
     # `Kept.shared` names the objects that the constructor created when the state was stored.
     has_old_names = any(name in kept.shared and name not in vars(trainer) for name in current_names)
     return current_names if has_old_names else {}
@@ -87,9 +81,21 @@ def upgrade_objects(unpickled: Iterable[Any]) -> None:
     for item in unpickled:
         if isinstance(item, Split):
             _add_later_fields(item)
-        current_names = _current_names(item.__class__)
-        if current_names and vars(item).keys().isdisjoint(current_names.values()):
-            item.__dict__ = {current_names.get(name, name): value for name, value in vars(item).items()}
+        if _current_names(item.__class__, "_"):
+            _rename_attributes(item)
+
+
+def _rename_attributes(trainer: Any) -> None:
+    attributes = vars(trainer)
+    prefix = _prefix_among(attributes)
+    current_names = _current_names(trainer.__class__, prefix)
+    # Beside the current names, those with one underscore belong to a user's subclass.
+    if prefix != "_" or attributes.keys().isdisjoint(current_names.values()):
+        trainer.__dict__ = {current_names.get(name, name): value for name, value in attributes.items()}
+
+
+def _prefix_among(stored_names: Iterable[str]) -> str:
+    return "_fedjob_" if any(name.startswith("_fedjob_") for name in stored_names) else "_"
 
 
 def _add_later_fields(split: Split) -> None:
@@ -99,8 +105,8 @@ def _add_later_fields(split: Split) -> None:
 
 
 @lru_cache(maxsize=256)
-def _current_names(kind: type) -> Mapping[str, str]:
+def _current_names(kind: type, prefix: str) -> Mapping[str, str]:
     for base in kind.__mro__:
-        if names := RENAMED.get(f"{base.__module__}.{base.__qualname__}"):
-            return names
+        if names := _PRIVATE.get(f"{base.__module__}.{base.__qualname__}"):
+            return {f"{prefix}{name}": f"_{base.__name__}__{name}" for name in names.split()}
     return {}

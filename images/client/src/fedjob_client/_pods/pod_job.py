@@ -9,6 +9,7 @@ from typing import Final
 import yaml
 from typing_extensions import override
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._baseline.kept import rounds_of
 from fedjob_client._datasets.offer import OfferedData
 from fedjob_client._differential.budget import Receipt
@@ -22,7 +23,6 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.answering_site import evaluate_for
 from fedjob_client._tasks.training import check_support
 from fedjob_client._tasks.work import state_step, update_for
-from fedjob_client._training.copies import only_reads
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress, announced_examples, trainer_backend
 from fedjob_client._training.wrappers import table_of
@@ -153,7 +153,7 @@ def _data_of(request: Load) -> DataConfig:
 def _facts_of(job: Loaded) -> Facts:
     trainer = job.trainer
     order = job.context.column_order
-    methods = [method for method in ("train", "evaluate") if only_reads(trainer, method)]
+    adapter = adapter_of(trainer)
     return Facts.model_validate(
         {
             "needs_survey": table_of(trainer) is not None,
@@ -162,7 +162,7 @@ def _facts_of(job: Loaded) -> Facts:
             "columns": order.found if order else None,
             "meaning": job.meaning.announced(trainer),
             "provenance": job.provenance.told if job.provenance else Provenance(),
-            "halves": (methods and getattr(trainer, "_fedjob_halves", None)) or {},
-            "only_reads": methods,
+            "halves": adapter.halves if adapter.only_reads else {},
+            "only_reads": adapter.only_reads,
         }
     )

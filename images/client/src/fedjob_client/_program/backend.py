@@ -5,6 +5,7 @@ import os
 from functools import cache
 from typing import Any, Literal
 
+from fedjob_client._adapter import adapter_within
 from fedjob_client._gpu import count_visible_gpus, requested_gpus
 from fedjob_client._tasks.gpu_check import cpu_cause
 from fedjob_client._training.training import trainer_backend
@@ -49,9 +50,7 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
         return f"uses 1 of {count} GPUs, as the model {config.model.name} always does; set gpus: 1"
     if differential(config.privacy, PrivacyUnit.RECORD):
         return f"uses 1 of {count} GPUs, as differential privacy for records always does; set gpus: 1"
-    # Our PyTorch trainers know how many they use.
-    trainer_report: str | None = getattr(trainer, "_fedjob_idle_gpus", lambda: None)()
-    return trainer_report
+    return adapter_within(trainer).idle_gpus()
 
 
 @cache  # logs once

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_client._adapter import METHODS, Adapted, Adapter
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._reproducibility import nondeterminism
@@ -44,7 +45,6 @@ from fedjob_client.errors import (
 )
 from fedjob_client.randomness import mark_private
 from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Stateful, TrainConfig, Update
-from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._runtime.system import IS_UNIX
@@ -100,7 +100,7 @@ def check_script_job(config: ClientConfig) -> None:
             raise SettingsError(f"trainer {config.trainer} is a script, so {problem}")
 
 
-class ScriptTrainer(Stateful):
+class ScriptTrainer(Adapted, Stateful):
     """Starts a script, and waits until it has reached its loop.
 
     It has no ``num_examples``. That is first known after a training, and announcing it from then on would give the
@@ -216,17 +216,18 @@ class ScriptTrainer(Stateful):
         """Return for each tensor whether it is shared, tied, local, constant or unread."""
         return self.ready.model.fates
 
-    @property
-    def _fedjob_learned_tensors(self) -> Sequence[str]:
-        return self.ready.model.learned
-
-    @property
-    def _fedjob_halves(self) -> Halves:
-        # A new process has the types of the start, so others cannot be relied on.
-        return self.observed.halves if self.observed.halves == self.ready.observed.halves else {}
-
-    def _fedjob_only_reads_params(self, _method: str) -> bool:
-        return True
+    @override
+    def __adapter__(self) -> Adapter:
+        model = self.ready.model
+        halves = self.observed.halves
+        return Adapter(
+            only_reads=METHODS,
+            # A new process has the types of the start, so others cannot be relied on.
+            halves=halves if halves == self.ready.observed.halves else {},
+            learned_tensors=lambda: model.learned,
+            frozen=lambda: model.frozen,
+            has_personal_output=lambda: model.has_personal_output,
+        )
 
     def _start(self) -> None:
         config = self._config

@@ -45,8 +45,9 @@ def refusal(cause: str) -> SettingsError:
 def group_of(trainer: Trainer, params: Params, config: TrainConfig) -> Group:
     """Return a trainer's group; raise `SettingsError` if it has none."""
     with named("training on the GPU"):
-        model, uses_gpu = _vectorizable(trainer)._fedjob_model_and_gpu()  # noqa: SLF001 - no part of the interface for users
-        return DenseGroup(model, params, config, descent_on_gpu(model) if uses_gpu else None)
+        inner = _vectorizable(trainer)
+        model, _examples, _class_weights = inner.problem(params)
+        return DenseGroup(model, params, config, descent_on_gpu(model) if inner.backend == "gpu" else None)
 
 
 def lane_of(group: Group, trainer: Trainer, config: TrainConfig) -> Lane | None:

@@ -4,10 +4,10 @@
 code but fedjob's own, which would round them anyway, and the answer is the plain update of one client.
 """
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._training.copies import only_reads
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.tensors import DType
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
@@ -29,10 +29,10 @@ def form_for(config: ClientConfig, turns: Turns, task: StepTask) -> ModelForm:
 
 def _halves(job: Loaded, task: StepTask) -> Halves:
     config = job.config
-    trainer = job.current_trainer
-    if not only_reads(trainer, "evaluate" if task.destination is None else "train"):
+    adapter = adapter_of(job.current_trainer)
+    if ("evaluate" if task.destination is None else "train") not in adapter.only_reads:
         return {}
-    halves: Halves = getattr(trainer, "_fedjob_halves", None) or {}
+    halves = adapter.halves
     training = task.config or config.training
     has_own_loop = differential(config.privacy, PrivacyUnit.RECORD)
     # The tensors that updateType rounds depend on the signs in the model, and float16 loses those of tiny values.

@@ -10,6 +10,7 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._adapter import adapted_class
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tasks.lanes import group_of, has_groups, lane_of, refusal, train_lanes
@@ -37,9 +38,7 @@ def check_training(job: Loaded) -> None:
     config = job.config
     if config.training is None:
         return
-    # Ask the class, since the trainer of a table exists only after the survey.
-    if check_settings := getattr(trainer_class(config), "_fedjob_check_settings", None):
-        check_settings(config.training)
+    adapted_class(trainer_class(config)).__check_settings__(config.training)
     if not has_groups(config, config.training):
         return
     check_job(config)

@@ -7,10 +7,11 @@ argument, and `is_unshared` to learn whether it may overwrite a result.
 
 import sys
 import weakref
-from typing import Final, Literal
+from typing import Final
 
 import numpy as np
 
+from fedjob_client._adapter import Method, adapter_of
 from fedjob_client._scripts.shared_memory import is_shared
 from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.trainer import Params, Trainer
@@ -20,18 +21,11 @@ SMALL_ELEMENTS: Final = 1 << 16
 """Arrays up to this size are simply copied."""
 
 
-def lent(trainer: Trainer, params: Params, method: Literal["train", "evaluate"]) -> Params:
+def lent(trainer: Trainer, params: Params, method: Method) -> Params:
     """Return the argument of a trainer's method: a copy, unless the method is one of ours that only reads it."""
-    if only_reads(inner_trainer(trainer), method):
+    if method in adapter_of(inner_trainer(trainer)).only_reads:
         return dict(params)
     return {name: np.array(widened(array)) for name, array in params.items()}
-
-
-def only_reads(trainer: object, method: Literal["train", "evaluate"]) -> bool:
-    """Return whether a method is one of ours, which passes its arrays to no code of the user's."""
-    # Ask the class: a user's wrapper may forward attributes to a TorchTrainer, and still change the arrays.
-    ask = getattr(type(trainer), "_fedjob_only_reads_params", None)
-    return ask is not None and bool(ask(trainer, method))
 
 
 def is_unshared(arrays: Params, name: str) -> bool:

@@ -8,6 +8,7 @@ from collections import Counter
 from fnmatch import fnmatchcase
 from typing import Any
 
+from fedjob_client._adapter import adapter_within
 from fedjob_client.errors import TrainerError
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._codes.errors import shortened
@@ -24,7 +25,7 @@ def described(trainer: Trainer, params: Params) -> ModelDescription | None:
     if patterns is not None:
         statistics |= _declared(patterns, params)
     else:
-        learned = getattr(trainer, "_fedjob_learned_tensors", ())  # a TorchTrainer knows its parameters
+        learned = adapter_within(trainer).learned_tensors()
         variances = _possible_variances(params, statistics.union(learned))
         if not variances:
             return description

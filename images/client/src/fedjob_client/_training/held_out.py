@@ -1,5 +1,6 @@
 """Count the held-out examples of a client's last evaluation. The job weights the client's metrics by that number."""
 
+from fedjob_client._adapter import adapter_within
 from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.trainer import Trainer
@@ -11,8 +12,7 @@ def held_out_examples(trainer: Trainer) -> int | None:
     A trainer may state it as ``num_test_examples``, and a `TorchTrainer` counts its test loader. Otherwise it is the
     size of the test split that the trainer has loaded, if all data sets among its attributes agree on that.
     """
-    for name in ("num_test_examples", "_fedjob_test_loader_examples"):
-        count = getattr(trainer, name, None)
+    for count in (getattr(trainer, "num_test_examples", None), adapter_within(trainer).test_examples):
         if count is not None:
             return int(count)
     attributes = getattr(inner_trainer(trainer), "__dict__", {})

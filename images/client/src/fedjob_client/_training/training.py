@@ -22,6 +22,7 @@ import numpy as np
 from threadpoolctl import threadpool_info
 from typing_extensions import override
 
+from fedjob_client._adapter import adapter_of, adapter_within
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._gpu import named
 from fedjob_client._instrumentation.sgd import needs_sgd
@@ -363,9 +364,7 @@ def trained(trainer: Trainer, params: Params, config: TrainConfig) -> Update:
     try:
         # `named` turns errors of the GPU's driver into ours.
         with named("training on the GPU"), secret_noise(replace_seed):
-            # A TorchTrainer is reset here and not in its ``train``, which a subclass may replace.
-            reset_module = getattr(trainer, "_fedjob_reset_module", lambda: None)
-            reset_module()
+            adapter_within(trainer).begin_training()
             return trainer.train(params, config)
     except (Cancelled, GpuFailedError):
         raise
@@ -407,10 +406,10 @@ def initial(trainer: Trainer, given: LoadedModel | None, task: StepTask) -> Enco
 def fitted(trainer: Trainer, saved: Params, own: Params) -> Params:
     """Return a saved model in the form of the trainer's own; raise `ArchitectureError` if it has other tensors."""
     personal = personal_of(trainer)
-    inner = inner_trainer(trainer)
+    grown = adapter_of(inner_trainer(trainer)).continued
     # A model that grows has other tensors than the initial one, so its trainer checks the checkpoint itself.
-    if personal is None and hasattr(type(inner), "_fedjob_continued"):
-        return checked_params(inner._fedjob_continued(saved), what="the checkpoint")  # noqa: SLF001 - our own
+    if personal is None and grown is not None:
+        return checked_params(grown(saved), what="the checkpoint")
     convert = getattr(trainer, "convert_state_dict", dict)
     params = checked_params(in_types_of(own, convert(saved)), what="the checkpoint")
     if personal is not None:

@@ -17,7 +17,9 @@ from typing import Any, Final
 
 import numpy as np
 from flwr.app import ConfigRecord, Context, Message, RecordDict
+from typing_extensions import override
 
+from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
 from fedjob_client.flower._archive import load, names_in, save
@@ -49,7 +51,7 @@ OLDER_PREFIXES: Final = {"train": "fitins.", "evaluate": "evaluateins.", "get_pa
 NEEDS_SERVER: Final = "which needs a running ServerApp: use fedjob run with the folder of the app, not with a manifest"
 
 
-class App:
+class App(Adapted):
     """Trainer of a Flower app. See the package for the parameters in the context."""
 
     def __init__(self, context: ClientContext) -> None:
@@ -62,13 +64,13 @@ class App:
         self.__stage: int = self.__parameters.get("stage", 0)
         self.__files: StageFiles | None = None
         """The files that are shared with a running `ServerApp`; ``None`` with a manifest."""
-        self._fedjob_states = States(context.state_folder)
+        self.__states = States(context.state_folder)
         has_running_server = bool(self.__stage)
         if has_running_server:
             if not (folder := os.environ.get(FOLDER_VARIABLE)):
                 raise TrainerError(f"spec.model.parameters has a stage, {NEEDS_SERVER}")
             self.__files = StageFiles(Path(folder), self.__stage)
-            self._fedjob_states = States(Path(folder) / f"client-{context.index}")  # it lasts through all stages
+            self.__states = States(Path(folder) / f"client-{context.index}")  # it lasts through all stages
         protect_noise()  # so that noise for differential privacy does not follow from the job's seed
         self.__client = load_app(self.__parameters["clientapp"])
         if torch := sys.modules.get("torch"):
@@ -90,6 +92,10 @@ class App:
                     "the app's ServerApp has no evaluate_fn: set spec.evaluation.modes to [Clients], "
                     "so that each client evaluates on its own held-out examples"
                 )
+
+    @override
+    def __adapter__(self) -> Adapter:
+        return Adapter(keeps_nothing=type(self) is App, has_own_state=lambda: bool(self.__states))
 
     def describe_tensors(self) -> ModelDescription:
         """Name no statistics: Flower's server optimizers treat all arrays alike."""
@@ -196,11 +202,11 @@ class App:
             run_id=0,
             node_id=self.__index + 1,
             node_config=self.__node,
-            state=self._fedjob_states.before(step),
+            state=self.__states.before(step),
             run_config=self.__run_config,
         )
         reply = self.__client(message, context)
-        self._fedjob_states.keep(step, context.state)
+        self.__states.keep(step, context.state)
         if reply.has_error():
             raise TrainerError(f"the ClientApp answered {kind} with an error: {reply.error.reason}")
         is_in_round = number != 0

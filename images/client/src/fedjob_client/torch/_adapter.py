@@ -7,7 +7,7 @@ check finds them by creating the module again with another seed.
 
 import json
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import torch
@@ -16,7 +16,7 @@ from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._construction import attributes_restored
 from fedjob_client.torch._frozen import is_readable
-from fedjob_client.torch._tensor_roles import Fate, is_adapter
+from fedjob_client.torch._tensor_roles import Entry, Fate, is_adapter
 from fedjob_protocol._codes.errors import shortened
 
 NEGLIGIBLE: Final = 0.01
@@ -30,7 +30,7 @@ MAX_NAMED: Final = 4
 _log = logging.getLogger(__name__)
 
 
-def check_loadable(trainer: Any) -> None:
+def check_loadable(trainer: Any, entries: Sequence[Entry]) -> None:
     """Raise `TrainerError` if the adapter of a `TorchTrainer` needs random values that neither it nor its base has.
 
     A base that is entirely random is accepted: it follows from the job's seed, and nobody would load it from files.
@@ -40,7 +40,7 @@ def check_loadable(trainer: Any) -> None:
     saved_constants = {name for item in trainer.describe_tensors().constants for name in item.names}
     parameters = dict(trainer.model.named_parameters(remove_duplicate=False))
     frozen = {}
-    for entry in trainer._fedjob_fates:  # noqa: SLF001 - not for subclasses
+    for entry in entries:
         if entry.fate is not Fate.CONSTANT or not is_readable(parameters.get(entry.key)):
             continue
         is_replaced = ".original_module." in entry.key  # by a trained copy, with PEFT's modules_to_save

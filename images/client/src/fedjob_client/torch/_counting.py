@@ -31,12 +31,9 @@ def default_count(batch: Any) -> int:
     raise TrainerError(f"a batch has no tensor whose rows could be counted; {_REMEDY}")
 
 
-def with_checked_counts(loader: Iterable[Any], trainer: Any, batch_size: int) -> Iterable[Any]:
+def with_checked_counts(loader: Iterable[Any], batch_size: int) -> Iterable[Any]:
     """Return a loader that raises `TrainerError` at a batch which the default ``count`` would get wrong."""
-    has_custom_count = trainer._fedjob_has_own("count") or "count" in vars(trainer)  # noqa: SLF001 - a part of the trainer
-    if has_custom_count or _stacks_rows(loader):
-        return loader
-    return _CheckedLoader(loader, batch_size)
+    return loader if _stacks_rows(loader) else _CheckedLoader(loader, batch_size)
 
 
 class _CheckedLoader:

@@ -13,6 +13,7 @@ from typing import Any
 import torch
 from torch.utils.data import DataLoader, IterableDataset
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client.randomness import privacy_source, seed_training
 from fedjob_client.trainer import TrainConfig
 
@@ -46,7 +47,7 @@ class Passes:
 
     def _measure(self) -> None:
         """Count the examples and the steps of an epoch; by reading it, if the loader does not tell them."""
-        self.examples = self._trainer._fedjob_epoch_size(self.loader)  # noqa: SLF001 - this is a part of the trainer
+        self.examples = adapter_of(self._trainer).epoch_size(self.loader)
         if self.examples is None:
             counts = []
             for batch in self.loader:

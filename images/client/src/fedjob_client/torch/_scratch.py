@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import numpy as np
 import torch
@@ -26,11 +26,12 @@ from fedjob_client._gpu import code_of
 from fedjob_client.errors import Cancelled, GpuFailedError, one_line
 from fedjob_client.torch._taint import InnerOperations, Taint
 from fedjob_client.torch._tensor_roles import lost_error
-from fedjob_client.trainer import ClientContext, EvalConfig, Params, TrainConfig, make_trainer
+from fedjob_client.trainer import ClientContext, EvalConfig, Params, TrainConfig
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.halves import widened
 
 Result = TypeVar("Result")
+MakeTwin: TypeAlias = Callable[[ClientContext, "ScratchBuffers"], Any]
 
 _log = logging.getLogger(__name__)
 
@@ -51,7 +52,9 @@ class ScratchBuffers:
 
         return checked if self._keys else fit
 
-    def admit(self, trainer: Any, changed: Sequence[str], params: Params, config: TrainConfig) -> None:
+    def admit(
+        self, trainer: Any, make_twin: MakeTwin, changed: Sequence[str], params: Params, config: TrainConfig
+    ) -> None:
         """Raise `TrainerError` unless the ``changed`` tensors are unread buffers. New ones need a rehearsal."""
         new = [key for key in changed if key not in self._keys]
         if not new:
@@ -63,13 +66,12 @@ class ScratchBuffers:
         with isolated(trainer.context) as context:
             # A user's evaluate may change them.
             copies = {name: np.array(widened(array)) for name, array in params.items()}
-            rehearsal.rehearse(make_trainer(type(trainer), context), copies, config)
+            rehearsal.rehearse(make_twin(context, rehearsal), copies, config)
         self._keys.update(new)
         _log.info("the training changes %s, which the model neither reads nor keeps", shortened(new, 10))
 
     def rehearse(self, twin: Any, params: Params, config: TrainConfig) -> None:
         """Train, evaluate and predict with a trainer that is thrown away."""
-        vars(twin)["_fedjob_scratch_buffers"] = self
         inputs: dict[str, Any] = {}
         forward = twin.model.forward
 
@@ -91,7 +93,6 @@ class ScratchBuffers:
 
     def _check_use(self, twin: Any, use: Callable[[], object]) -> bool:
         """Return whether the trainer supports a use of its model; raise `TrainerError` if that reads a buffer."""
-        vars(twin)["_fedjob_buffers"] = []  # keeps load from resetting the buffers, which would erase their taint
         with self._refusing_reads(twin) as taint, torch.no_grad():
             try:
                 sources = taint.sources(use())

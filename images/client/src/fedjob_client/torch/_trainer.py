@@ -4,8 +4,8 @@ A subclass creates the module, and may override the methods under "For subclasse
 the client": in each round, `train` loads the job's model, runs `fit`, and returns the difference. A *scratch buffer* is
 a constant that a training changes, which is allowed only if nothing reads it.
 
-Names with one underscore belong to the user's subclass. Ours have two, or begin with ``_fedjob_`` if other modules use
-them.
+Names with one underscore belong to the user's subclass. Ours have two, and other modules go through the
+`Adapter`. Stored states count positions among the attributes, so their number and order have to stay.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
@@ -14,7 +14,9 @@ from functools import cached_property
 from typing import Any, ClassVar, Final, Literal, TypeAlias, cast
 
 import torch
+from typing_extensions import override
 
+from fedjob_client._adapter import METHODS, Adapted, Adapter
 from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._gpu import named
 from fedjob_client._instrumentation.step_meter import meter_of
@@ -25,6 +27,7 @@ from fedjob_client.randomness import seed_training
 from fedjob_client.torch import _single_rows
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as fates
+from fedjob_client.torch._adapter import check_loadable
 from fedjob_client.torch._batches import on_device as on_device  # noqa: PLC0414 - released here
 from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_counts, write_marks
@@ -40,6 +43,7 @@ from fedjob_client.torch._device import (
     usable_gpus,
 )
 from fedjob_client.torch._difference import TensorSnapshot
+from fedjob_client.torch._frozen import has_personal_output, sketch_of
 from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._late_adapters import refusing_adapters
 from fedjob_client.torch._loop import Loop
@@ -52,7 +56,17 @@ from fedjob_client.torch._scratch import ScratchBuffers
 from fedjob_client.torch._shortcuts import PlainSgd, in_whole_batches
 from fedjob_client.torch._stepper import Stepper, planned_steps
 from fedjob_client.torch._tensors import _borrowed, _set_modes, halves_of, in_mode, stored_view, tensors_of, to_array
-from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Update, check_shapes
+from fedjob_client.trainer import (
+    Array,
+    ClientContext,
+    EvalConfig,
+    Metrics,
+    Params,
+    TrainConfig,
+    Update,
+    check_shapes,
+    make_trainer,
+)
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol.training import Precision
@@ -62,7 +76,7 @@ MODULE_BOOKKEEPING: Final = frozenset(vars(torch.nn.Module()))
 Fit: TypeAlias = Callable[[TrainConfig], tuple[int, Mapping[str, Any]]]
 
 
-class TorchTrainer:
+class TorchTrainer(Adapted):
     """Trainer of a `torch.nn.Module`.
 
     Implement `make_model`. You may override `make_loader` for your own data, `forward` for modules whose argument is
@@ -92,21 +106,23 @@ class TorchTrainer:
     """Number of held-out examples in the last evaluation. It is the weight of this client's metrics."""
     device_problem: str | None = None
     """The reason why the trainer uses the CPU although ``device`` allows a GPU."""
-    _fedjob_stepped_on_cpu = False
-    _fedjob_gpus_seen: int | None = None
+    __stepped_on_cpu = False
+    __gpus_seen: int | None = None
     """GPUs that the last training has used, if it stepped in this process alone."""
-    _fedjob_test_loader_examples: int | None = None
-    _fedjob_write_marks: Mapping[str, object] | None = None
+    __test_loader_examples: int | None = None
+    __write_marks: Mapping[str, object] | None = None
     """Fingerprints of the tensors after ``make_model``, which show whether a subclass's constructor loads weights."""
-    _fedjob_first_modes: Mapping[Any, bool] | None = None
-    """The mode of each layer after the constructor; ``None`` until `_fedjob_end_construction`."""
-    _fedjob_halves: Mapping[str, str] | None = None
+    __first_modes: Mapping[Any, bool] | None = None
+    """The mode of each layer after the constructor; ``None`` until `__end_construction`."""
+    __halves: Mapping[str, str] | None = None
     """The tensors that were in 16 bits after the last call. The client may download them in that type."""
     BOOKKEEPING: Final = frozenset(
         {"context", "device", "device_problem", "model", "num_test_examples"}
-        | {"_fedjob_initial", "_fedjob_buffers", "_fedjob_first_modes", "_fedjob_write_marks", "_fedjob_fates"}
-        | {"_fedjob_scratch_buffers", "_fedjob_stepped_on_cpu", "_fedjob_gpus_seen", "_fedjob_test_loader_examples"}
-        | {"_fedjob_halves"}
+        | {f"_TorchTrainer__{name}" for name in ("initial", "buffers", "first_modes", "write_marks", "fates", "halves")}
+        | {
+            f"_TorchTrainer__{name}"
+            for name in ("scratch_buffers", "stepped_on_cpu", "gpus_seen", "test_loader_examples")
+        }
     )
     """Attributes that fedjob manages itself. A host, which runs many clients in turn, does not store them as a client's
     state."""
@@ -120,19 +136,19 @@ class TorchTrainer:
         torch.set_num_threads(context.threads)
         seed_everything(context.seed)
         self.model = self.make_model().to(self.device)
-        self._fedjob_write_marks = write_marks(self.model) if self.shared == "all" else None
+        self.__write_marks = write_marks(self.model) if self.shared == "all" else None
         if self.shared != "all":
-            self._fedjob_tensors()  # refuses settings that do not fit the module
+            self.__tensors()  # refuses settings that do not fit the module
 
     @property
     def backend(self) -> str:
         """The device that trains: ``cpu`` or ``gpu``."""
-        return "gpu" if self.device.type == "cuda" and not self._fedjob_stepped_on_cpu else "cpu"
+        return "gpu" if self.device.type == "cuda" and not self.__stepped_on_cpu else "cpu"
 
     @property
     def num_examples(self) -> int | None:
         """Number of training examples; ``None`` if the loader has no length."""
-        fit_reads_own_data = self._fedjob_has_own("fit") and not self._fedjob_has_own("make_loader")
+        fit_reads_own_data = self.__has_own("fit") and not self.__has_own("make_loader")
         if self.context.role != "Trainer" or fit_reads_own_data:
             return None
         try:
@@ -200,7 +216,7 @@ class TorchTrainer:
         Return tensors rather than numbers: they are read at the end of the epoch, so that the GPU does not wait.
         """
         if self.task == "classification":
-            return default_metrics(outputs, targets, has_own_loss=self._fedjob_has_own("loss"))
+            return default_metrics(outputs, targets, has_own_loss=self.__has_own("loss"))
         return {}
 
     def outputs(self, inputs: Any) -> Any:
@@ -208,7 +224,7 @@ class TorchTrainer:
         values = self.model(inputs).float()
         if self.task != "classification":
             return values
-        has_own_loss = self._fedjob_has_own("loss", "forward", "fit", "train")  # each may move the axis of classes
+        has_own_loss = self.__has_own("loss", "forward", "fit", "train")  # each may move the axis of classes
         return default_probabilities(values, len(inputs), has_own_loss=has_own_loss)
 
     def make_up_examples(self) -> Sequence[Any]:
@@ -261,7 +277,7 @@ class TorchTrainer:
             loop.meter = meter
             for epoch, loader in enumerate(passes, 1):
                 previous_count = sums.count
-                sums, skipped = loop.epoch(in_whole_batches(with_checked_counts(loader, self, config.batch_size)))
+                sums, skipped = loop.epoch(self.__batches(loader, config.batch_size))
                 if previous_count and not sums.count:
                     raise DataError(
                         f"training: epoch {epoch} has no examples; make_loader has to return batches that repeat"
@@ -278,12 +294,12 @@ class TorchTrainer:
 
     def init(self, seed: int) -> Params:
         """Return the initial model: new weights from the seed, unless the constructor has set or loaded some."""
-        self._fedjob_ensure_constructed()
-        if self._fedjob_initial is not None:
-            return {name: array.copy() for name, array in self._fedjob_initial.items()}
+        self.__ensure_constructed()
+        if self.__initial is not None:
+            return {name: array.copy() for name, array in self.__initial.items()}
         with self.__drawn(seed):
-            params = _arrays(self._fedjob_tensors())
-            constants = fates.constants_of(self.model, self._fedjob_fates)
+            params = _arrays(self.__tensors())
+            constants = fates.constants_of(self.model, self.__fates)
         # Every client creates its constants with the job's seed. Check that the new weights belong to the same ones.
         job_seed = self.context.seed
         if seed == job_seed or self.__draw_constants(job_seed) == constants:
@@ -295,7 +311,7 @@ class TorchTrainer:
         # The constants are random, so take the weights from the job's seed as well.
         params.clear()  # frees their memory
         with self.__drawn(job_seed):
-            return _arrays(self._fedjob_tensors())
+            return _arrays(self.__tensors())
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Call `fit`, and return the change of the model, computed in the module's dtypes."""
@@ -304,29 +320,30 @@ class TorchTrainer:
     def train_with(self, fit: Fit, params: Params, config: TrainConfig) -> Update:
         """Do the same as `train` with another training loop, such as the loop for differential privacy."""
         with named("training on the GPU"), reproducible():
-            self._fedjob_ensure_constructed()
+            self.__ensure_constructed()
             drop_gradients(self)
             self.load(params)
-            tensors = self._fedjob_tensors()
-            start = TensorSnapshot(tensors, params, is_only_copied=self._fedjob_only_reads_params("train"))
+            tensors = self.__tensors()
+            only_reads = "train" in self.__adapter__().only_reads
+            start = TensorSnapshot(tensors, params, is_only_copied=only_reads)
             seed_training(config.seed)
             self.model.train()
-            constants = fates.constants_of(self.model, self._fedjob_fates)
+            constants = fates.constants_of(self.model, self.__fates)
             writes = write_counts(tensors)
-            watched_fit = self._fedjob_scratch_buffers.watched(self, fit)
+            watched_fit = self.__scratch_buffers.watched(self, fit)
             with refusing_adapters(self), following_round(self, config.round):
                 count, metrics, sizes = self.__hooked_fit(watched_fit, config, tensors)
-            changed = fates.changed_constants(self.model, self._fedjob_fates, constants)
-            if self._fedjob_only_reads_params("train"):  # then no code of a subclass follows, which may need gradients
+            changed = fates.changed_constants(self.model, self.__fates, constants)
+            if only_reads:  # then no code of a subclass follows, which may need gradients
                 torch.nn.Module.zero_grad(self.model)  # frees memory for the difference
-            delta, lost = start.changes(self._fedjob_tensors())
+            delta, lost = start.changes(self.__tensors())
             if config.round > 1 and writes == write_counts(tensors) and not any(item.any() for item in delta.values()):
                 metrics = {}  # the loop has not run, so they are stale, and would pass for convergence
             self.__note_halves()
             # Changed constants have to be scratch buffers, which cannot be verified in the processes of other ranks.
-            if changed and len(self._fedjob_rank_devices()) > 1:
+            if changed and len(self.__rank_devices()) > 1:
                 raise fates.lost_error(changed)
-            self._fedjob_scratch_buffers.admit(self, changed, params, config)
+            self.__scratch_buffers.admit(self, self.__twin, changed, params, config)
         if lost:
             raise TrainerError(
                 f"the job's model lacks {shortened(lost, 10)}, which the training changes; start a new job from this "
@@ -341,7 +358,7 @@ class TorchTrainer:
             self.load(params)
             self.model.eval()
             loader = self.make_loader("test", config.batch_size, torch.Generator())
-            for batch in in_whole_batches(with_checked_counts(loader, self, config.batch_size)):
+            for batch in self.__batches(loader, config.batch_size):
                 outputs, targets = self.forward(on_device(self.device, batch))
                 sums.add({"loss": self.loss(outputs, targets), **self.metrics(outputs, targets)}, self.count(batch))
             if sums.count == 0:
@@ -360,24 +377,24 @@ class TorchTrainer:
     @contextmanager
     def module_in_evaluation(self) -> Iterator[None]:
         """Keep `model` in evaluation mode within the block. The client wraps `evaluate` in it, even an override."""
-        self._fedjob_reset_module()
+        self.__reset_module()
         with in_mode(self.model, training=False), self.__counting_test_loaders():
             yield
         self.__note_halves()
 
     def tensor_fates(self) -> dict[str, str]:
         """Return for each parameter and buffer whether it is shared, local, constant or unread."""
-        return {entry.name: entry.fate.value for entry in self._fedjob_fates}
+        return {entry.name: entry.fate.value for entry in self.__fates}
 
     def describe_tensors(self) -> ModelDescription:
         """Describe the job's model. An external client omits its constant tensors, since they may hold its data."""
         is_partial = self.shared == "trainable"
         is_member = self.context.is_member
-        return state_dict.describe(self.model, self._fedjob_fates, is_partial=is_partial, with_constants=not is_member)
+        return state_dict.describe(self.model, self.__fates, is_partial=is_partial, with_constants=not is_member)
 
     def convert_state_dict(self, saved: Params) -> Params:
         """Return the tensors of the job's model, selected from the file that ``model.initFrom`` names."""
-        return state_dict.converted(self.model, self._fedjob_fates, saved)
+        return state_dict.converted(self.model, self.__fates, saved)
 
     @cached_property
     def data(self) -> Dataset:
@@ -388,7 +405,7 @@ class TorchTrainer:
     def __counting_test_loaders(self) -> Iterator[None]:
         """Note the size of the test loader that an overridden `evaluate` asks for."""
         make_loader = self.make_loader
-        self._fedjob_test_loader_examples = None
+        self.__test_loader_examples = None
         if "make_loader" in vars(self):  # an attribute of the user's
             yield
             return
@@ -397,7 +414,7 @@ class TorchTrainer:
             loader: Any = make_loader(*arguments, **named)
             split = arguments[0] if arguments else named.get("split")
             if split == "test" and isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size:
-                self._fedjob_test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
+                self.__test_loader_examples = len(loader.sampler) if isinstance(loader.sampler, Sized) else None
             return cast("Iterable[Any]", loader)
 
         vars(self)["make_loader"] = counting
@@ -406,20 +423,42 @@ class TorchTrainer:
         finally:
             del vars(self)["make_loader"]
 
-    @property
-    def _fedjob_learned_tensors(self) -> list[str]:
-        return [name for name, value in self._fedjob_tensors().items() if value.requires_grad]
+    @override
+    def __adapter__(self) -> Adapter:
+        return Adapter(
+            end_construction=self.__end_construction,
+            begin_training=self.__reset_module,
+            only_reads=[method for method in METHODS if self.__only_reads(method)],
+            halves=self.__halves or {},
+            module_tensors=self.__tensors,
+            learned_tensors=lambda: [name for name, value in self.__tensors().items() if value.requires_grad],
+            frozen=lambda: None if self.shared == "all" else sketch_of(self.model, self.__fates),
+            has_personal_output=lambda: has_personal_output(self.model, self.__fates),
+            check_export=lambda: check_loadable(self, self.__fates),
+            idle_gpus=self.__idle_gpus,
+            epoch_size=self.__epoch_size,
+            test_examples=self.__test_loader_examples,
+        )
+
+    def __batches(self, loader: Iterable[Any], batch_size: int) -> Iterable[Any]:
+        has_own_count = self.__has_own("count") or "count" in vars(self)
+        return in_whole_batches(loader if has_own_count else with_checked_counts(loader, batch_size))
+
+    def __twin(self, context: ClientContext, rehearsal: ScratchBuffers) -> "TorchTrainer":
+        """Return a new trainer for a rehearsal."""
+        twin = cast("TorchTrainer", make_trainer(type(self), context))
+        twin.__scratch_buffers = rehearsal  # noqa: SLF001 - of this class
+        twin.__buffers = []  # noqa: SLF001 - keeps load from resetting the buffers, which would erase their taint
+        return twin
 
     def __in_own_type(self, x: Any) -> Any:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
         kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
         return x.to(kind) if x.is_floating_point() else x
 
-    def _fedjob_epoch_size(self, loader: Any) -> int | None:
+    def __epoch_size(self, loader: Any) -> int | None:
         """Return the number of examples in a whole epoch, if the loader tells it."""
-        is_usual = (
-            isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self._fedjob_has_own("count")
-        )
+        is_usual = isinstance(loader, torch.utils.data.DataLoader) and loader.batch_size and not self.__has_own("count")
         if not (is_usual and isinstance(loader.sampler, Sized)):
             return None
         examples = len(loader.sampler)
@@ -435,29 +474,29 @@ class TorchTrainer:
         return self.make_optimizer(parameters, config)
 
     def __default_loop(self, stepper: Stepper, config: TrainConfig) -> AbstractContextManager[Loop]:
-        if len(devices := self._fedjob_rank_devices()) < 2:
+        if len(devices := self.__rank_devices()) < 2:
             return nullcontext(Loop(self, stepper))
         from fedjob_client.torch._ranks.leader import on_ranks  # noqa: PLC0415 - not every build has torch.distributed
 
         return on_ranks(self, stepper, devices, config)
 
-    def _fedjob_rank_devices(self) -> list[Any]:
+    def __rank_devices(self) -> list[Any]:
         return rank_devices(self.device) if self.splits_batches else [self.device]
 
-    def _fedjob_has_own(self, *methods: str) -> bool:
+    def __has_own(self, *methods: str) -> bool:
         """Return whether the trainer's class overrides any of some methods."""
         return any(getattr(type(self), name) is not getattr(TorchTrainer, name) for name in methods)
 
-    def _fedjob_idle_gpus(self) -> str | None:
+    def __idle_gpus(self) -> str | None:
         """Say which share of several requested GPUs it uses, and the remedy; ``None`` if it may use them all."""
         usable = usable_gpus(self.device)
-        used = self._fedjob_gpus_seen
+        used = self.__gpus_seen
         if usable < 2:
             return None
         if self.context.role != "Trainer":
-            is_known = not self._fedjob_has_own("evaluate") and is_on_one_device(self.model)
+            is_known = not self.__has_own("evaluate") and is_on_one_device(self.model)
             return f"uses 1 of {usable} GPUs; set evaluation.gpus: 1" if is_known else None
-        has_own_loop = self._fedjob_has_own("fit", "train")
+        has_own_loop = self.__has_own("fit", "train")
         trains_on_one_device = not (self.splits_batches or has_own_loop)
         if used is None and trains_on_one_device and is_on_one_device(self.model):
             used = 1
@@ -468,13 +507,13 @@ class TorchTrainer:
 
     def load(self, params: Params) -> None:
         """Copy the job's model into `model`. Use it in your own `evaluate`."""
-        self._fedjob_ensure_constructed()
+        self.__ensure_constructed()
         with torch.no_grad():
-            absent = {entry.name for entry in self._fedjob_fates if not entry.is_required} - params.keys()
-            state = {name: value for name, value in self._fedjob_tensors().items() if name not in absent}
+            absent = {entry.name for entry in self.__fates if not entry.is_required} - params.keys()
+            state = {name: value for name, value in self.__tensors().items() if name not in absent}
             shapes = {name: stored_view(value) for name, value in state.items()}
             check_shapes(params, shapes, "the job's model does not fit the module")
-            for buffer, initial in self._fedjob_buffers:  # a partial model does not replace all buffers
+            for buffer, initial in self.__buffers:  # a partial model does not replace all buffers
                 buffer.copy_(initial)
             for name, value in state.items():
                 value.copy_(_borrowed(params[name], value))
@@ -482,55 +521,55 @@ class TorchTrainer:
                 self.model.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
 
     @cached_property
-    def _fedjob_fates(self) -> list[fates.Entry]:
+    def __fates(self) -> list[fates.Entry]:
         exclude = self.context.model.exclude
         return fates.assign(self.model, shared=self.shared, also_shared=self.also_shared, exclude=exclude)
 
     @cached_property
-    def _fedjob_scratch_buffers(self) -> ScratchBuffers:
+    def __scratch_buffers(self) -> ScratchBuffers:
         return self.context.once(("scratch buffers", type(self)), ScratchBuffers)
 
-    def _fedjob_tensors(self) -> dict[str, Any]:
+    def __tensors(self) -> dict[str, Any]:
         """Return the shared and local tensors, by their names in the job."""
         tensors = tensors_of(self.model)
-        return {entry.name: tensors[entry.key] for entry in self._fedjob_fates if entry.is_trained}
+        return {entry.name: tensors[entry.key] for entry in self.__fates if entry.is_trained}
 
-    def _fedjob_end_construction(self) -> None:
+    def __end_construction(self) -> None:
         """Note the module as the constructors of all subclasses have left it."""
-        vars(self).pop("_fedjob_fates", None)  # clears the cached property
+        vars(self).pop("_TorchTrainer__fates", None)  # clears the cached property
         is_partial = self.shared != "all"
-        has_initial_weights = is_partial or write_marks(self.model) != self._fedjob_write_marks
-        self._fedjob_initial = _arrays(self._fedjob_tensors()) if has_initial_weights else None
-        self._fedjob_buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
-        self._fedjob_first_modes = {layer: layer.training for layer in self.model.modules()}
+        has_initial_weights = is_partial or write_marks(self.model) != self.__write_marks
+        self.__initial = _arrays(self.__tensors()) if has_initial_weights else None
+        self.__buffers = [(item, item.clone()) for item in self.model.buffers()] if is_partial else []
+        self.__first_modes = {layer: layer.training for layer in self.model.modules()}
         if any(item.dtype in (torch.bfloat16, torch.float16) for item in self.model.parameters()):
-            self._fedjob_halves = halves_of(self._fedjob_tensors())
+            self.__halves = halves_of(self.__tensors())
 
     def __note_halves(self) -> None:
         """Stop using 16 bits for downloads once the user's code has changed a tensor's type."""
-        if self._fedjob_halves and self._fedjob_halves != halves_of(self._fedjob_tensors()):
-            self._fedjob_halves = None
+        if self.__halves and self.__halves != halves_of(self.__tensors()):
+            self.__halves = None
 
-    def _fedjob_ensure_constructed(self) -> None:
-        if self._fedjob_first_modes is None:  # it was created without make_trainer
-            self._fedjob_end_construction()
+    def __ensure_constructed(self) -> None:
+        if self.__first_modes is None:  # it was created without make_trainer
+            self.__end_construction()
 
-    def _fedjob_reset_module(self) -> None:
+    def __reset_module(self) -> None:
         """Start a call as a new process would: without gradients, and in the constructor's mode."""
-        self._fedjob_ensure_constructed()
+        self.__ensure_constructed()
         drop_gradients(self)
-        modes = self._fedjob_first_modes or {}
+        modes = self.__first_modes or {}
         if any(layer.training != mode for layer, mode in modes.items()):
             _set_modes(self.model, modes)
 
-    def _fedjob_only_reads_params(self, method: str) -> bool:
+    def __only_reads(self, method: str) -> bool:
         """Return whether `train` or `evaluate` passes its arrays to no code of the user, so that they need no copy."""
         names = (method, "load", "train_with")
         return all(getattr(getattr(self, name), "__func__", None) is getattr(TorchTrainer, name) for name in names)
 
     def __draw_constants(self, seed: int) -> Mapping[str, object]:
         with self.__drawn(seed):
-            return fates.constants_of(self.model, self._fedjob_fates)
+            return fates.constants_of(self.model, self.__fates)
 
     @contextmanager
     def __drawn(self, seed: int) -> Iterator[None]:
@@ -538,14 +577,14 @@ class TorchTrainer:
         seed_everything(seed)
         with attributes_restored(self):
             self.model = self.make_model()
-            vars(self).pop("_fedjob_fates", None)
+            vars(self).pop("_TorchTrainer__fates", None)
             yield
 
     def __hooked_fit(
         self, fit: Fit, config: TrainConfig, tensors: Mapping[str, Any]
     ) -> tuple[int, dict[str, Any], dict[str, float] | None]:
         """Call a loop with the optimizer hooks for FedProx and Scaffold; return examples, metrics and step sizes."""
-        shared = {entry.name: tensors[entry.name] for entry in self._fedjob_fates if entry.fate is fates.Fate.SHARED}
+        shared = {entry.name: tensors[entry.name] for entry in self.__fates if entry.fate is fates.Fate.SHARED}
         needs_term = config.proximal_mu and not self.adds_proximal_term
         watched = config if isinstance(config, WatchedConfig) else WatchedConfig.of(config, set())
         with each_step(watched, self.model.parameters() if needs_term else (), shared) as term:
@@ -563,9 +602,9 @@ class TorchTrainer:
         """Call `fit`, and note if it leaves the GPU idle."""
         with devices_of_steps(self.model) as devices:
             answer = fit(config)
-        self._fedjob_stepped_on_cpu = devices == {"cpu"}
+        self.__stepped_on_cpu = devices == {"cpu"}
         can_count_gpus = "cuda" in devices and ELSEWHERE not in devices and usable_gpus(self.device) > 1
-        self._fedjob_gpus_seen = gpus_with_memory() if can_count_gpus else None
+        self.__gpus_seen = gpus_with_memory() if can_count_gpus else None
         self.device_problem = "fit moves the module to the CPU: keep it on self.device" if devices == {"cpu"} else None
         return answer
 

@@ -6,6 +6,7 @@ with a new one that has an output for each class. It also computes metrics and p
 
 from abc import ABC
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -14,6 +15,7 @@ import numpy as np
 import torch
 from typing_extensions import override
 
+from fedjob_client._adapter import Adapter
 from fedjob_client._gpu import named as gpu_errors
 from fedjob_client._models.ranking import class_metrics, class_sums
 from fedjob_client.errors import DataError
@@ -76,9 +78,9 @@ class Classifier(PretrainedTrainer, ABC):
         with self._in_base_type():
             return self.model(**inputs).logits, batch.get("labels")
 
-    def _fedjob_held_out_labels(self) -> Array:
-        """Return the classes of the held-out examples, for the comparison with a model that the site trains alone."""
-        return self.data.test.y
+    @override
+    def __adapter__(self) -> Adapter:
+        return replace(super().__adapter__(), held_out_labels=lambda: self.data.test.y)
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:

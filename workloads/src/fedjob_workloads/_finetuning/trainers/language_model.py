@@ -4,11 +4,10 @@ An example is a text, a prompt with its answer, or a chat. The *learned* tokens,
 of a text, and otherwise only those of the answers. For the prompt ``[5, 6]`` and the answer ``[7, 2]``, a batch has the
 ``input_ids`` ``[5, 6, 7, 2]`` and the ``labels`` ``[-100, -100, 7, 2]``. The output at each position is compared with
 the label at the next. A prediction ends at a stop, such as the token for the end of a text.
-
-The methods ``_fedjob_*`` serve the local baseline, a comparison with the model that a site trains alone.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import numpy as np
@@ -16,6 +15,7 @@ import torch
 from torch.nn.utils.rnn import pad_sequence
 from typing_extensions import override
 
+from fedjob_client._adapter import Adapter
 from fedjob_client._gpu import named as gpu_errors
 from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params
@@ -101,7 +101,12 @@ class LanguageModelTrainer(TextTrainer):
     def count(self, batch: Any) -> int:
         return int((batch["labels"][:, 1:] != IGNORED).sum())
 
-    def _fedjob_example_outcomes(self, batch: Any, logits: Any, targets: Any) -> tuple[Array, Array, Array]:
+    @override
+    def __adapter__(self) -> Adapter:
+        adapter = super().__adapter__()
+        return replace(adapter, example_outcomes=self._example_outcomes, evaluated_rows=lambda: self._rows("test"))
+
+    def _example_outcomes(self, batch: Any, logits: Any, targets: Any) -> tuple[Array, Array, Array]:
         """Give the local baseline the loss, accuracy and learned tokens of each text, from the result of `forward`."""
         tokens = (batch["labels"][:, 1:] != IGNORED).sum(1).cpu().numpy()
         text_of_token = np.repeat(np.arange(len(tokens)), tokens)
@@ -113,10 +118,6 @@ class LanguageModelTrainer(TextTrainer):
         target_logits = logits.gather(1, targets[:, None])[:, 0]
         losses = logits.float().logsumexp(-1) - target_logits  # the cross-entropy of each token
         return mean_by_text(losses), mean_by_text(logits.argmax(-1) == targets), tokens
-
-    def _fedjob_evaluated_rows(self) -> Sequence[int]:
-        """Give the local baseline the positions of the held-out examples that `evaluate` uses."""
-        return self._rows("test")
 
     @override
     def evaluate(self, params: Params, config: EvalConfig) -> Metrics:

@@ -12,6 +12,7 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Final, Literal
 
@@ -19,6 +20,7 @@ import torch
 import transformers
 from typing_extensions import override
 
+from fedjob_client._adapter import METHODS, Adapter
 from fedjob_client.errors import ClientError, GpuOutOfMemoryError, SettingsError, one_line
 from fedjob_client.torch._stepper import TYPES, check_precision, in_precision
 from fedjob_client.torch._trainer import TorchTrainer
@@ -52,10 +54,7 @@ class PretrainedTrainer(TorchTrainer, ABC):
     """The class of transformers that finds the module for a base."""
     evaluation_rows: ClassVar[int] = 32
     """Examples in a batch that is not trained on. The usual number is too large for these models."""
-    _fedjob_keeps_nothing = True
-    """Tells the client that no attribute has to be stored between rounds."""
-    _fedjob_has_common_model = True
-    """`make_model` depends only on the number of classes, so a process with many clients calls it only once."""
+    __has_common_model__ = True
 
     def __init__(self, context: ClientContext, base: PinnedBase, settings: PretrainedParameters) -> None:
         self.data = context.load_data()
@@ -196,12 +195,13 @@ class PretrainedTrainer(TorchTrainer, ABC):
         return optimizer
 
     @override
-    def _fedjob_epoch_size(self, loader: Any) -> int:
-        return len(loader.dataset)  # in examples, even for a language model, which counts a batch in tokens
-
-    @override
-    def _fedjob_only_reads_params(self, method: str) -> bool:
-        return True  # all subclasses are ours, and none changes the arrays that it is given
+    def __adapter__(self) -> Adapter:
+        return replace(
+            super().__adapter__(),
+            keeps_nothing=True,
+            only_reads=METHODS,  # all subclasses are ours, and none changes the arrays that it is given
+            epoch_size=lambda loader: len(loader.dataset),  # in examples, although a language model counts tokens
+        )
 
     @override
     def train(self, params: Params, config: TrainConfig) -> Update:

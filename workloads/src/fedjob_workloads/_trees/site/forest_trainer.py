@@ -10,7 +10,9 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, field
 
 import numpy as np
+from typing_extensions import override
 
+from fedjob_client._adapter import Adapted, Adapter
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._models.ranking import class_metrics, class_sums
 from fedjob_client.data.dataset import Dataset, Split
@@ -41,7 +43,7 @@ class _Cache:
     clients: dict[Hashable, _Scored] = field(default_factory=dict)
 
 
-class ForestTrainer:
+class ForestTrainer(Adapted):
     """Implements `fedjob_client.trainer.Trainer`.
 
     Raises:
@@ -50,8 +52,6 @@ class ForestTrainer:
 
     evaluation_sums: Mapping[str, float] | None = None
     """The sums behind the last evaluation, see `fedjob_protocol._numerics.scores`."""
-    _fedjob_keeps_nothing = True
-    """The client stores no state of this trainer."""
 
     def __init__(self, context: ClientContext) -> None:
         model = context.model
@@ -70,9 +70,9 @@ class ForestTrainer:
         self._cache = context.once("forest", _Cache)  # one for all trainers of this process
         self._client_key = (context.index, repr(context.data))
 
-    def _fedjob_continued(self, saved: Params) -> Params:
-        """Return the forest that a job starts from; raise `ArchitectureError` if the tensors are no forest."""
-        return self._read(saved).tensors()
+    @override
+    def __adapter__(self) -> Adapter:
+        return Adapter(keeps_nothing=True, continued=lambda saved: self._read(saved).tensors())
 
     @property
     def num_test_examples(self) -> int | None:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._adapter import adapter_of
 from fedjob_client._models.family import Glm
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.mlp import Mlp
@@ -19,6 +20,7 @@ from fedjob_client._models.softmax import SoftmaxRegression
 from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks
 from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
 from fedjob_client._vectorize.interface import StackedUpdates
+from fedjob_client.builtin import _step_size
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 
@@ -97,8 +99,8 @@ class DenseGroup:
         plan = BatchPlan(examples=examples, class_weights=class_weights, config=config)
         step_size = None
         if config.correction is not None:
-            step_size = trainer._fedjob_step_size(config)  # noqa: SLF001 - no part of the interface for users
-        lane = _Lane(plan=plan, step_size=step_size, validate=trainer._fedjob_validation)  # noqa: SLF001
+            step_size = _step_size(config, len(examples))
+        lane = _Lane(plan=plan, step_size=step_size, validate=adapter_of(trainer).validation())
         if not len(examples):
             return replace(lane, trained=_Trained(params=self._params, epochs=[], validations=[]))
         batch_rows = min(len(examples), config.batch_size)
