@@ -16,9 +16,9 @@ from typing import Any, Final
 from pydantic import Field
 
 from fedjob_protocol._records.local_baseline import Confusions, Rocs
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.algorithms import Result
 from fedjob_protocol.wire import Answer, is_absent
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 HIDDEN: Final = "hidden, as it would give a small count away"
 DRAWN: Final = "drawn as a curve"

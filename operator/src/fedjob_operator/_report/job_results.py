@@ -20,7 +20,6 @@ from fedjob_operator._core.state.clients import client_name, needs_evaluator
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_protocol._numerics.tensors import Block, decode
 from fedjob_protocol._privacy.settings import DeclaredColumn
-from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._tables.clearance import Clearance
@@ -28,7 +27,6 @@ from fedjob_protocol._tables.preparation import Preparation, preparation_of
 from fedjob_protocol._tables.summary import Basis, ColumnSummary, Kind, Level, TableSurvey
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.declaration import ModelTraits
-from fedjob_workloads._tables.survey.pooling import pool
 
 
 def named_survey(job: FederatedJob, survey: TableSurvey) -> TableSurvey:
@@ -85,8 +83,6 @@ class JobResults:
         if model is not None:
             tensors, metadata = decode(model)
             preparation = preparation_of(metadata)
-        elif examples_kind(job) and records[0].survey:  # their preparation is only the classes, which the survey has
-            _, preparation = pool(records[0].survey.sites, model=None)
         return cls(job=job, records=records[:end], later=records[end:], preparation=preparation, tensors=tensors)
 
     def name_of(self, client: int) -> str:
@@ -180,21 +176,6 @@ class JobResults:
     def is_training(self) -> bool:
         """True if the sites have trained the model in rounds."""
         return traits(self.job.spec).trains and self.final.fit is None
-
-    @property
-    def regression(self) -> ModelTraits | None:
-        """The traits of a regression on tables whose coefficients all sites share.
-
-        The user's algorithm may keep anything in the model's tensors, so only the estimates of its fit count.
-        """
-        spec = self.job.spec
-        has_personal_layers = bool(spec.model.exclude)
-        if not self.model.is_regression or self.preparation is None or has_personal_layers:
-            return None
-        has_custom_algorithm = spec.strategy.name not in STRATEGIES and traits(spec).has_site_code
-        if has_custom_algorithm and self.final.fit is None:
-            return None
-        return self.model
 
     @property
     def is_binary(self) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from fedjob_operator._report.document import RoundMetrics
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.performance import evenly_spaced, hides_outcomes, round_metrics, rounded
+from fedjob_operator._report.performance import HiddenClasses, evenly_spaced, round_metrics, rounded
 from fedjob_operator._report.suppression import is_small, min_cell
 from fedjob_protocol._codes.metric_names import training_loss
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord, Verdict
@@ -37,24 +37,21 @@ def history(results: JobResults, names: Collection[str]) -> tuple[RoundMetrics, 
     return evenly_spaced(rounds)
 
 
-def training_history(results: JobResults) -> tuple[RoundMetrics, ...]:
+def training_history(results: JobResults, hidden: HiddenClasses) -> tuple[RoundMetrics, ...]:
     """Return the mean training loss by round, as far as the clients have told it and it may be shown."""
-    return evenly_spaced(list(_losses(results)))
+    return evenly_spaced(list(_losses(results, hidden)))
 
 
-def _losses(results: JobResults) -> Iterator[RoundMetrics]:
+def _losses(results: JobResults, hidden: HiddenClasses) -> Iterator[RoundMetrics]:
     """Yield the losses. That of a simple model can reveal the classes of its rows, so it follows Table 1."""
-    if results.is_private:
+    if results.is_private or hidden.in_total:
         return
     sites = results.survey.sites
-    hides_total, hides_site = hides_outcomes(sites)
-    if hides_total:
-        return
     min_count = min_cell(sites)
     for record in (*results.records[1:], *results.later):
         losses = ((training_loss(update.metrics), update.examples) for update in counted_updates(record))
         told = [(loss, examples) for loss, examples in losses if loss is not None]
         is_partial = len(told) < len(sites)
-        if not told or (hides_site and is_partial) or is_small(sum(examples for _, examples in told), min_count):
+        if not told or (hidden.at_sites and is_partial) or is_small(sum(examples for _, examples in told), min_count):
             continue
         yield RoundMetrics(round=record.round, metrics={"loss": rounded(weighted_mean(told))})

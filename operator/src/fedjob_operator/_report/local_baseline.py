@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator._api.examples import spelt_classes
 from fedjob_operator._api.resolve import is_secure, traits
 from fedjob_operator._core.diagnostics.local_baseline import AT_THE_SITES, in_words, judged
 from fedjob_operator._report.document import AloneRound, ComparedFigure, LocalBaseline, SiteBaseline
@@ -24,7 +23,6 @@ from fedjob_protocol._records.local_baseline import (
     Confusions,
     coarsened,
 )
-from fedjob_workloads._tables.paper.columns import spelling
 
 _NOT_SENT: Final = (
     "The job has secure aggregation, so no site has sent a figure or a verdict of the model that it trained alone."
@@ -59,7 +57,7 @@ def local_baseline(results: JobResults, shown_metrics: Mapping[str, Mapping[str,
     return LocalBaseline(
         summary=in_words({site.site: Finding(site.verdict) for site in sites}),
         sites=tuple(sites),
-        classes=_class_names(results, class_count),
+        classes=tuple(map(str, range(class_count))),
         caveats=tuple(_caveats(results, sites)),
     )
 
@@ -125,18 +123,6 @@ def _history(results: JobResults, client: int, metric: str) -> tuple[AloneRound,
                 point = AloneRound(round=record.round, federated=rounded(both.federated), alone=rounded(both.alone))
                 rounds.append(point)
     return evenly_spaced(rounds)
-
-
-def _class_names(results: JobResults, count: int) -> tuple[str, ...]:
-    """Return the names of ``count`` classes, or their numbers if the sites keep the names to themselves."""
-    if len(results.classes) != count:
-        return tuple(map(str, range(count)))
-    sites = results.survey.sites
-    if results.has_examples:
-        names = spelt_classes(results.job, sites)
-        return tuple(names.get(key, key) for key in results.classes)
-    outcome = {site.name: site.summary.outcome for site in sites}
-    return tuple(spelling(outcome, key) for key in results.classes)
 
 
 def _caveats(results: JobResults, sites: Sequence[SiteBaseline]) -> Iterator[str]:

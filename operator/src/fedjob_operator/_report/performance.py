@@ -7,14 +7,14 @@ training rows, hides. A round's *sums* are the totals behind its overall metrics
 
 import math
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final, TypeVar
+from collections.abc import Set as AbstractSet
+from typing import Final, NamedTuple, TypeVar
 
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.suppression import is_small, min_cell, with_cover
 from fedjob_protocol._numerics.sums import from_fixed
-from fedjob_protocol._tables.summary import Outcome, SurveyedSite
+from fedjob_protocol._tables.summary import SurveyedSite
 from fedjob_protocol.aggregator_api import ClientEvaluation, RoundRecord
-from fedjob_workloads._tables.paper.characteristics import outcome_of, rare_outcomes
 
 MAX_ROUNDS: Final = 50
 """The most rounds in a table or curve of metrics by round."""
@@ -24,39 +24,39 @@ _HARMLESS_METRICS: Final = frozenset({"auc", "concordance", "r2", "rmse"})
 Point = TypeVar("Point")
 
 
-def overall_figures(results: JobResults) -> tuple[dict[str, float], Mapping[str, int]]:
+class HiddenClasses(NamedTuple):
+    """The sizes of classes among the training rows that Table 1 hides. A report without that table hides none."""
+
+    in_total: bool = False
+    """True if it hides the size of some class over all sites."""
+    at_sites: AbstractSet[str] = frozenset()
+    """The sites at which it hides one, be it only as a cover."""
+    rare_at: AbstractSet[str] = frozenset()
+    """The sites at which few or no rows have some class."""
+
+
+def overall_figures(results: JobResults, hidden: HiddenClasses) -> tuple[dict[str, float], Mapping[str, int]]:
     """Return the overall metrics of the final model and their sums, as far as they may be shown."""
     final = results.final
     sites = results.survey.sites
     sums = final.sums or {}
     metrics = overall_metrics(final.metrics or {}, final.evaluation_examples, sums, min_cell(sites))
     is_on_training_rows = bool(sites) and results.is_apparent
-    if is_on_training_rows and _would_reveal_table_one(sites, evaluated=final.evaluation_examples or 0):
+    if is_on_training_rows and _would_reveal_table_one(sites, hidden, evaluated=final.evaluation_examples or 0):
         harmless = {name: rounded(value) for name, value in metrics.items() if name in _HARMLESS_METRICS}
         return harmless, {}
     return metrics, sums
 
 
-def _would_reveal_table_one(sites: Sequence[SurveyedSite], evaluated: int) -> bool:
+def _would_reveal_table_one(sites: Sequence[SurveyedSite], hidden: HiddenClasses, evaluated: int) -> bool:
     """Return whether the classes of ``evaluated`` training rows give a count that Table 1 hides."""
-    if _has_hidden_total(sites):
+    if hidden.in_total:
         return True
     # A reader who subtracts the evaluated rows from Table 1 gets the classes of the sites that sent no metrics.
     not_evaluated = sum(site.summary.rows for site in sites) - evaluated
     if not_evaluated == 0:
         return False
-    return is_small(not_evaluated, min_cell(sites)) or bool(_sites_with_hidden_outcome(sites))
-
-
-def _has_hidden_total(sites: Sequence[SurveyedSite]) -> bool:
-    return any(row.overall.count is None for row in outcome_of(sites, is_evaluated=True).levels)
-
-
-def hides_outcomes(sites: Sequence[SurveyedSite]) -> tuple[bool, bool]:
-    """Return whether Table 1 hides the size of a class among the training rows of all sites, and of some site."""
-    if not sites:
-        return False, False
-    return _has_hidden_total(sites), bool(_sites_with_hidden_outcome(sites))
+    return is_small(not_evaluated, min_cell(sites)) or bool(hidden.at_sites)
 
 
 def overall_metrics(
@@ -84,7 +84,11 @@ def evenly_spaced(points: Sequence[Point], limit: int = MAX_ROUNDS) -> tuple[Poi
 
 
 def site_metrics(
-    evaluations: Mapping[str, ClientEvaluation], sites: Sequence[SurveyedSite], *, is_binary: bool
+    evaluations: Mapping[str, ClientEvaluation],
+    sites: Sequence[SurveyedSite],
+    classes: HiddenClasses,
+    *,
+    is_binary: bool,
 ) -> dict[str, dict[str, float]]:
     """Return the metrics by the name of each site. A site with few rows of some class gets none."""
     min_count = min_cell(sites)
@@ -92,14 +96,14 @@ def site_metrics(
     sizes = {name: evaluation.examples for name, evaluation in sent.items() if evaluation.examples}
 
     sensitive = {name for name, size in sizes.items() if size < min_count}
-    sensitive |= rare_outcomes(sites) & sent.keys()
+    sensitive |= classes.rare_at & sent.keys()
     if is_binary:
         sensitive |= {name for name, evaluation in sent.items() if _has_rare_class(evaluation, min_count)}
     is_survival = bool(sites and sites[0].summary.time)
     if is_survival:  # a site with few events withholds its concordance
         sensitive |= {name for name, evaluation in sent.items() if "concordance" not in evaluation.metrics}
 
-    hidden = sensitive | (_sites_with_hidden_outcome(sites) & sent.keys())
+    hidden = sensitive | (classes.at_sites & sent.keys())
     # The overall metrics less those of all other sites would reveal the sensitive ones. So hide one more as a cover.
     has_cover = hidden != sensitive
     if not has_cover:
@@ -112,15 +116,6 @@ def site_metrics(
         else:
             shown[site] = {name: rounded(value) for name, value in evaluation.metrics.items()}
     return shown
-
-
-def _sites_with_hidden_outcome(sites: Sequence[SurveyedSite]) -> set[str]:
-    if not sites:
-        return set()
-    design = sites[0].summary.design
-    if design.data_set and design.outcome is Outcome.NONE:  # texts without classes
-        return set()
-    return outcome_of(sites, is_evaluated=True).hidden_sites
 
 
 def _has_rare_class(evaluation: ClientEvaluation, min_count: int) -> bool:

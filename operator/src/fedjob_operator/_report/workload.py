@@ -14,11 +14,14 @@ from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure, forest_figures, performance_figures
 from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.phrases import title
+from fedjob_operator._report.methods.protection import protection
+from fedjob_operator._report.methods.training import training
+from fedjob_operator._report.performance import HiddenClasses
 from fedjob_operator._report.templating import templates
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._tables.paper.paragraph import methods_paragraph
 
 if TYPE_CHECKING:
     from jinja2 import Template
@@ -56,13 +59,21 @@ class WorkloadReport:
         """
         return None
 
+    def prepared(self, results: JobResults) -> JobResults:
+        """Return the stored facts with those that only the workload can derive from them."""
+        return results
+
+    def hidden_classes(self, results: JobResults) -> HiddenClasses:  # noqa: ARG002
+        """Return the sizes of classes that `with_data` hides, so that no metric reveals them."""
+        return HiddenClasses()
+
     def is_binary(self, results: JobResults) -> bool:
         """Return whether the model tells two classes apart. A site's rates then reveal the sizes of its classes."""
         return results.is_binary
 
-    def warnings(self, results: JobResults) -> Iterable[str]:  # noqa: ARG002
-        """Return warnings about the model. They follow those about the rounds, and precede those about the files."""
-        return ()
+    def with_data(self, report: Report, results: JobResults) -> Report:  # noqa: ARG002
+        """Return the report with all that follows from the sites' summaries of their data."""
+        return report
 
     def completed(self, report: Report, results: JobResults) -> Report:
         """Return the report with its title, its methods, and the workload's own content.
@@ -73,7 +84,8 @@ class WorkloadReport:
             results: The stored facts, with true counts. Hide those below ``report.min_cell`` here, since every format
                 shows all that the returned document has.
         """
-        methods = methods_paragraph(results, report.metrics.overall)
+        evaluated = evaluation(results, report.metrics, is_binary=results.is_binary)
+        methods = " ".join([*training(results), *protection(results), *evaluated])
         return report.model_copy(update={"title": title(results), "methods": methods})
 
     def has_completed(self, report: Report) -> bool:  # noqa: ARG002
@@ -106,9 +118,9 @@ class WorkloadReport:
         return {}
 
 
-def report_part_of(job: FederatedJob) -> WorkloadReport:
-    """Return the ``REPORT`` of a job's workload, or the defaults if it has none."""
-    return part_of_job("report", WorkloadReport, built_in_model_name(job.spec), job.spec.strategy.name)
+def report_part_of(job: FederatedJob, data: str | None = None) -> WorkloadReport:
+    """Return the ``REPORT`` of a job's workload, or else that of its ``data``, or the defaults."""
+    return part_of_job("report", WorkloadReport, built_in_model_name(job.spec), job.spec.strategy.name, data)
 
 
 def author_of(report: Report) -> WorkloadReport:

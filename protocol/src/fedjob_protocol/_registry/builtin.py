@@ -730,6 +730,7 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
     "tables": {
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",
+        "report": "fedjob_workloads._tables.report:REPORT",
     },
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",

@@ -6,12 +6,12 @@ without limit.
 """
 
 from enum import StrEnum
-from typing import Final
+from typing import Final, Literal
 
 from pydantic import Field
 
 from fedjob_protocol._tables.summary import Key
-from fedjob_protocol.wire import Answer, ShortText, is_absent
+from fedjob_protocol.wire import Answer, Line, ShortText, is_absent
 
 NEWTON: Final = "Newton"
 MAX_PARAMETERS: Final = 500
@@ -61,3 +61,15 @@ class Fit(Answer):
     """A reason not to trust the estimates or their errors."""
     is_robust: bool = Field(default=False, exclude_if=is_absent)
     """True if the standard errors come from the sandwich estimator."""
+
+
+class HypothesisTest(Answer):
+    """A test of a term, of the curves, or of the sites."""
+
+    name: Line
+    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ", "Gray"]
+    statistic: float
+    """F, or else chi-squared."""
+    degrees_of_freedom: int
+    residual_degrees_of_freedom: int | None = None
+    p: float

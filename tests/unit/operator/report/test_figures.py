@@ -14,7 +14,7 @@ from scipy import stats
 from fedjob_client._models.ranking import class_sums
 from fedjob_operator._report.axes import WIDTH, axis_for
 from fedjob_operator._report.document import Coefficient
-from fedjob_operator._report.performance import overall_figures, overall_metrics, site_metrics
+from fedjob_operator._report.performance import HiddenClasses, overall_figures, overall_metrics, site_metrics
 from fedjob_operator._report.roc import auc_interval, curves
 from fedjob_operator._report.suppression import hidden_cells, suppressed
 from fedjob_protocol._numerics.distributions import critical_value, p_value
@@ -30,7 +30,7 @@ from fedjob_protocol._tables.summary import (
     TableSurvey,
 )
 from fedjob_protocol.aggregator_api import ClientEvaluation
-from fedjob_workloads._tables.paper.characteristics import table_one
+from fedjob_workloads._tables.paper.characteristics import hidden_classes, table_one
 from fedjob_workloads._tables.paper.regression_methods import _intercepts
 from fedjob_workloads._tables.paper.row_counts import row_counts, without_row_counts
 from fedjob_workloads._tables.survey.mismatches import compare
@@ -107,7 +107,7 @@ def test_a_site_without_a_class_has_no_counts_of_classes_and_no_metrics():
     assert [(row.name, row.overall.count) for row in constant.levels] == [("(Other)", None)]
     assert outcome.hidden_sites == {"a", "b"}
     evaluation = ClientEvaluation.model_construct(examples=30, metrics={"accuracy": 0.8})
-    shown = site_metrics(dict.fromkeys(classes, evaluation), sites, is_binary=False)
+    shown = site_metrics(dict.fromkeys(classes, evaluation), sites, hidden_classes(sites), is_binary=False)
     assert [name for name, metrics in shown.items() if metrics] == ["c"]
 
 
@@ -137,11 +137,17 @@ def test_metrics_on_the_training_rows_do_not_give_a_rare_outcome_away():
     ill = table_one(sites, is_evaluated=True)[-1].levels[1]
     assert [cell.count for cell in (*ill.sites.values(), ill.overall)] == [None, None, 80, 155]
     evaluations = {name: ClientEvaluation(client=0, examples=50, metrics={"loss": 0.25}) for name in classes}
-    assert site_metrics(evaluations, sites, is_binary=False) == {"rare": {}, "small": {}, "large": {"loss": 0.25}}
+    assert site_metrics(evaluations, sites, hidden_classes(sites), is_binary=False) == {
+        "rare": {},
+        "small": {},
+        "large": {"loss": 0.25},
+    }
 
     def overall(rows):
         final = SimpleNamespace(metrics={"accuracy": 0.55, "auc": 2 / 3}, evaluation_examples=rows, sums={"rows": 1})
-        return overall_figures(SimpleNamespace(final=final, survey=TableSurvey(sites=sites), is_apparent=True))
+        return overall_figures(
+            SimpleNamespace(final=final, survey=TableSurvey(sites=sites), is_apparent=True), hidden_classes(sites)
+        )
 
     assert overall(246) == ({"accuracy": 0.55, "auc": 2 / 3}, {"rows": 1})
     assert overall(246 - 46) == ({"auc": 0.667}, {})
@@ -164,13 +170,14 @@ def evaluation(yes, no):
 
 def test_metrics_of_a_rare_class_or_few_rows_are_hidden_with_those_of_another_site():
     others = {"small": evaluation(10, 10), "large": evaluation(30, 30)}
-    assert site_metrics({"rare": evaluation(48, 2), **others}, [], is_binary=True) == {
+    assert site_metrics({"rare": evaluation(48, 2), **others}, [], HiddenClasses(), is_binary=True) == {
         "rare": {},
         "small": {},
         "large": {"accuracy": 0.983, "auc": 0.9, "sensitivity": 0.967, "specificity": 1},
     }
     assert [
-        len(found) for found in site_metrics({"tiny": evaluation(2, 1), **others}, [], is_binary=True).values()
+        len(found)
+        for found in site_metrics({"tiny": evaluation(2, 1), **others}, [], HiddenClasses(), is_binary=True).values()
     ] == [0, 0, 4]
     sums = {"yes": to_fixed(48), "no": to_fixed(2)}
     assert overall_metrics(evaluation(48, 2).metrics, 50, sums, 5) == {}

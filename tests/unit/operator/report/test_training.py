@@ -15,6 +15,7 @@ from fedjob_protocol._tables.summary import (
     TableSurvey,
 )
 from fedjob_protocol.aggregator_api import Judgement
+from fedjob_workloads._tables.paper.characteristics import hidden_classes
 from tests.support.builders import a_job, contribution, record
 from tests.unit.operator.report.test_figures import category, site
 
@@ -68,7 +69,7 @@ def test_the_training_loss_is_hidden_where_table_one_hides_a_class(events, round
     sites = [site(str(index), category([60]), [60 - count, count]) for index, count in enumerate(events)]
     records = [record(0, 0, survey=TableSurvey(sites=sites)), trained(1), trained(2, examples=(0, 30))]
     results = JobResults(job=a_job().build(), records=records, preparation=None, tensors={})
-    assert [entry.round for entry in training_history(results)] == rounds
+    assert [entry.round for entry in training_history(results, hidden_classes(sites))] == rounds
 
 
 def test_a_script_has_its_arguments_without_secrets_and_no_default_that_it_ignores():

@@ -20,13 +20,14 @@ from fedjob_operator._report.methods.training import training
 from fedjob_operator._report.redaction import base_name, shown_strategy
 from fedjob_operator._report.settings import flattened, with_group_amounts
 from fedjob_operator._report.templating import templates
-from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
+from fedjob_operator._report.workload import CsvSection, Page
 from fedjob_protocol._registry.builtin import PretrainedParameters
 from fedjob_workloads._finetuning.rules import pretrained_settings
 from fedjob_workloads._tables.paper import data_methods as data
+from fedjob_workloads._tables.report import TableReport
 
 
-class FineTuningReport(WorkloadReport):
+class FineTuningReport(TableReport):
     """The content and the formats of a fine-tuned model's report."""
 
     @override
@@ -41,13 +42,13 @@ class FineTuningReport(WorkloadReport):
             digest=parameters.digest,
             settings=_settings(results, parameters),
         )
-        metrics = report.metrics.overall
+        definitions = _definitions(results, report.metrics.overall)
         sentences = [
             *data.examples(results),
             *_base_sentences(tuning, parameters, has_classes=bool(results.classes)),
             *training(results),
             *protection(results),
-            *evaluation(results, metrics, is_binary=results.is_binary, definitions=_definitions(results, metrics)),
+            *evaluation(results, report.metrics, is_binary=results.is_binary, definitions=definitions),
         ]
         fields = {"title": title(results), "methods": " ".join(sentences), "fine_tuning": tuning}
         return report.model_copy(update=fields)

@@ -12,7 +12,7 @@ from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute, WorkloadReport
+from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.figures import study_figures
 from fedjob_workloads._studies.paper.passages import python_records, record_lists
@@ -23,9 +23,10 @@ from fedjob_workloads._studies.paper.topic import RecordList
 from fedjob_workloads._studies.paper.webpage import study_page
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.result import study_result_in
+from fedjob_workloads._tables.report import TableReport
 
 
-class StudyReport(WorkloadReport):
+class StudyReport(TableReport):
     """The content and the formats of a study's report."""
 
     @override

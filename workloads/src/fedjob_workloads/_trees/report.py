@@ -15,15 +15,17 @@ from fedjob_operator._report.csv_lines import Line, field_lines, measure_lines
 from fedjob_operator._report.document import ColumnImportance, Report, TreeMetrics, Trees
 from fedjob_operator._report.drawing import Figure, macros, round_chart
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods.phrases import model_title, outcome_text
+from fedjob_operator._report.methods.phrases import model_title
 from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.performance import evenly_spaced, round_metrics
 from fedjob_operator._report.templating import templates
-from fedjob_operator._report.workload import CsvSection, Page, WorkloadReport
+from fedjob_operator._report.workload import CsvSection, Page
 from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Curve
 from fedjob_workloads._tables.paper.columns import name_of
+from fedjob_workloads._tables.paper.data_methods import outcome_text
+from fedjob_workloads._tables.report import TableReport
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.parameters import TreeParameters
 from fedjob_workloads._trees.report_methods import tree_methods
@@ -34,7 +36,7 @@ MAX_BARS: Final = 20
 """The most columns in the figure of their importance."""
 
 
-class TreeReport(WorkloadReport):
+class TreeReport(TableReport):
     """The content and the formats of a report on boosted trees."""
 
     @override
@@ -47,7 +49,7 @@ class TreeReport(WorkloadReport):
         return results.is_binary or len(results.classes) == 2
 
     @override
-    def warnings(self, results: JobResults) -> Iterator[str]:
+    def model_warnings(self, results: JobResults) -> Iterator[str]:
         if results.preparation is None:
             return
         splits_by_column = Forest.of(results.tensors).importance().splits
@@ -62,7 +64,6 @@ class TreeReport(WorkloadReport):
         forest = Forest.of(results.tensors)
         settings = TreeParameters.model_validate(results.job.spec.model.parameters)
         objective = results.job.spec.objective
-        metrics = report.metrics.overall
         inherited_rounds = forest.rounds - results.final.round
         trees = Trees(
             rounds=forest.rounds,
@@ -70,12 +71,12 @@ class TreeReport(WorkloadReport):
             trees_per_round=forest.outputs,
             settings=dump(settings),
             objective=objective.metric if objective else None,
-            curve=_curve(results, metrics, inherited_rounds, report.min_cell),
+            curve=_curve(results, report.metrics.overall, inherited_rounds, report.min_cell),
             importance=_importance(results, results.preparation, forest),
         )
         fields = {
             "title": f"{model_title(results)} to predict {outcome_text(results)}",
-            "methods": tree_methods(results, trees, settings, metrics, is_binary=self.is_binary(results)),
+            "methods": tree_methods(results, trees, settings, report.metrics, is_binary=self.is_binary(results)),
             "trees": trees,
         }
         return report.model_copy(update=fields)

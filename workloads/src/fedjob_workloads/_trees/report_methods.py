@@ -4,11 +4,11 @@ The sentences on data, privacy and evaluation are those that all jobs share. Tre
 nothing is said about filling or standardising them.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._report.document import Trees
+from fedjob_operator._report.document import Metrics, Trees
 from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.evaluation import evaluation
 from fedjob_operator._report.methods.protection import protection
@@ -20,9 +20,9 @@ from fedjob_workloads._trees.parameters import TreeParameters
 
 
 def tree_methods(
-    results: JobResults, trees: Trees, settings: TreeParameters, metrics: Mapping[str, float], *, is_binary: bool
+    results: JobResults, trees: Trees, settings: TreeParameters, metrics: Metrics, *, is_binary: bool
 ) -> str:
-    """Return the paragraph; ``metrics`` are the overall metrics that the report shows."""
+    """Return the paragraph; ``metrics`` are those that the report shows."""
     preparation = results.preparation
     assert preparation is not None
     optimism = []

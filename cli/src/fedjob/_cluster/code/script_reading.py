@@ -20,18 +20,16 @@ from fedjob_operator._api.spec import FederatedJobSpec
 
 _PACKAGE: Final = "fedjob_client.script"
 _FRAMEWORKS: Final = frozenset({"transformers", "trl", "lightning", "pytorch_lightning"})
+_ADVICE: Final = (
+    "Add these lines, with your own names. The script will still run alone.\n"
+    "    from fedjob_client import script\n{}\n"
+    "Choose each client's data by script.context().index."
+)
 _LOOP_LINES: Final = """\
-Add these lines, with your own names. The script will still run alone.
-    from fedjob_client import script
     for epoch in script.rounds(model, keep=[optimizer], alone=epochs):  # in place of the loop over the epochs
         ...
-        epoch.report(num_examples=len(dataset))  # at the end of the loop's body
-Choose each client's data by script.context().index."""
-_TRAINER_LINES: Final = """\
-Add these lines, with your own names. The script will still run alone.
-    from fedjob_client import script
-    script.federate(trainer)  # before trainer.train() or trainer.fit(...)
-Choose each client's data by script.context().index."""
+        epoch.report(num_examples=len(dataset))  # at the end of the loop's body"""
+_TRAINER_LINE: Final = "    script.federate(trainer)  # before trainer.train() or trainer.fit(...)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +51,7 @@ class ScriptUse:
     @property
     def lines_to_add(self) -> str:
         """The instructions for a script without rounds."""
-        return _TRAINER_LINES if self.has_framework else _LOOP_LINES
+        return _ADVICE.format(_TRAINER_LINE if self.has_framework else _LOOP_LINES)
 
     @property
     def advice_on_unkept(self) -> str:

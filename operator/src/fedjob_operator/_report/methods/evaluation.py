@@ -4,11 +4,10 @@ Overall metrics are *combined* if they come from several sites in place of one e
 the sites' sums if the final record has those, and otherwise from the sites' metrics.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
+from fedjob_operator._report.document import Metrics
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.performance import overall_figures
-from fedjob_operator._report.roc import auc_interval
 from fedjob_operator._report.suppression import is_small, min_cell
 from fedjob_protocol._messages.group_data import united_parameters
 from fedjob_protocol._tables.summary import Outcome
@@ -17,7 +16,7 @@ from fedjob_protocol.config import DataOverride
 
 def evaluation(
     results: JobResults,
-    metrics: Mapping[str, float],
+    metrics: Metrics,
     *,
     is_binary: bool,
     optimism: Iterable[str] = (),
@@ -27,7 +26,7 @@ def evaluation(
 
     Args:
         results: The job.
-        metrics: The overall metrics that the report shows.
+        metrics: The metrics that the report shows.
         is_binary: The model has two classes.
         optimism: A workload's sentences on why even metrics on held-out rows flatter the model.
         definitions: A workload's sentences on the meaning of its metrics.
@@ -84,19 +83,18 @@ def _choice_of_held_out(results: JobResults) -> Iterator[str]:
         yield "Whole patients were held out at the sites that identify them."
 
 
-def _common_definitions(results: JobResults, metrics: Mapping[str, float], *, is_binary: bool) -> Iterator[str]:
+def _common_definitions(results: JobResults, metrics: Metrics, *, is_binary: bool) -> Iterator[str]:
     is_from_sums = results.is_combined and bool(results.final.sums)
-    if "sensitivity" in metrics and is_binary:
+    if "sensitivity" in metrics.overall and is_binary:
         yield "Accuracy, sensitivity and specificity use a threshold of 0.5."
-    elif "auc" in metrics and len(results.classes) > 2:
+    elif "auc" in metrics.overall and len(results.classes) > 2:
         overall = ", and overall are means over the sites" if is_from_sums else ""
         yield f"AUC, sensitivity and specificity are means over each class against the rest{overall}."
-    if "auc" in metrics and is_binary and is_from_sums:
+    if "auc" in metrics.overall and is_binary and is_from_sums:
         unit = results.unit
         yield f"The overall AUC compares {unit} of different sites by grouped predictions, so it is approximate."
-    _, sums = overall_figures(results)
-    if not results.has_dependent_rows and auc_interval(metrics.get("auc"), sums):
+    if metrics.auc_interval:
         yield "The 95 % interval of the AUC is DeLong's, from grouped predictions."
     is_survival = results.preparation is not None and results.preparation.design.outcome is Outcome.SURVIVAL
-    if "concordance" in metrics and is_survival:
+    if "concordance" in metrics.overall and is_survival:
         yield "The concordance compares pairs within a site."

@@ -13,7 +13,6 @@ from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, model_title
 from fedjob_operator._report.redaction import shown_strategy
 from fedjob_protocol._tables.fit import NEWTON, Fit, FitState
-from fedjob_workloads._tables.paper.regression_methods import assumptions, reports_effects, withholds_intervals
 
 _NEWTON: Final = (
     "Newton's method on the sums of the sites' scores and information matrices, which are those of the pooled rows"
@@ -21,7 +20,7 @@ _NEWTON: Final = (
 
 
 def training(results: JobResults) -> Iterator[str]:
-    """Describe the algorithm with its rounds, its assumptions, and the intervals that it gives."""
+    """Describe the algorithm with its rounds, and where the training started."""
     fit = results.final.fit
     if results.is_analysis:
         yield f"The results were computed with {_algorithm(results)} in {counted(results.final.round, 'step')}."
@@ -42,16 +41,6 @@ def training(results: JobResults) -> Iterator[str]:
         yield f"Training started from the model of {origin.source}."
     elif results.job.spec.model.init_from:
         yield "Training started from an earlier model in a file."
-    yield from assumptions(results)
-    if fit and fit.estimates and reports_effects(results) and not withholds_intervals(results):
-        uses_student_t = fit.degrees_of_freedom is not None
-        distribution = "Student's t" if uses_student_t else "the normal distribution"
-        is_weighted = results.preparation is not None and bool(results.preparation.class_weights)
-        errors = " and sandwich standard errors" if fit.is_robust or is_weighted else ""
-        yield (
-            f"Wald 95 % intervals and two-sided p values use {distribution}{errors}, "
-            "without correction for multiple tests."
-        )
 
 
 def _algorithm(results: JobResults) -> str:

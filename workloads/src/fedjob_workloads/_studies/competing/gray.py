@@ -12,9 +12,9 @@ from typing import Any
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.competing.aalen_johansen import before
 from fedjob_workloads._studies.survival.kaplan_meier import excess_test
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 def gray_test(name: str, own: Floats, other: Floats, at_risk: Floats) -> HypothesisTest | None:

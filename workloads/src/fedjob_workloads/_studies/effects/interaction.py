@@ -10,12 +10,12 @@ from collections.abc import Sequence
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.effects.contrasts import Fitted
 from fedjob_workloads._studies.effects.treatment import Treatment
 from fedjob_workloads._studies.regression.hypothesis_tests import wald_test
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import Node
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 def interaction_test(

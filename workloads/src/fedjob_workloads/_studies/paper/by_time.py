@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_operator._report.numerals import count_text, effect_text, p_clause, p_text
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.caveats import conditions
 from fedjob_workloads._studies.paper.curves import ALL
@@ -18,7 +19,6 @@ from fedjob_workloads._studies.paper.exhibits import TextTable, table_row
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.result import TableOne
 from fedjob_workloads._studies.schemas.survival import Cause, HazardEffect, ProbabilityAt
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class Probability(Answer):

@@ -7,7 +7,7 @@ The aggregator calls these for the tests of a formula's terms, of survival curve
 from typing import Literal
 
 from fedjob_protocol._numerics.distributions import chi_squared_tail, f_tail
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
+from fedjob_protocol._tables.fit import HypothesisTest
 
 
 def f_test(name: str, statistic: float, degrees: int, residual: int) -> HypothesisTest:

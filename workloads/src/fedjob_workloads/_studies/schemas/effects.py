@@ -7,6 +7,7 @@ are *subgroups*. Counts are true here, and the report hides small ones.
 
 from collections.abc import Iterable
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer, Line
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.schemas.settings import (
@@ -14,7 +15,7 @@ from fedjob_workloads._studies.schemas.settings import (
 )
 from fedjob_workloads._tables.formula.terms import distinct, expand
 from fedjob_workloads._tables.formula.tree import Node
-from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 class Comparison(Answer):

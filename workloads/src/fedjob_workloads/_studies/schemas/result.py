@@ -13,6 +13,7 @@ from typing import Literal
 
 from pydantic import ConfigDict, Field
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol._tables.preparation import INTERCEPT
 from fedjob_protocol.algorithms._results import Result, WorkloadResult
 from fedjob_protocol.wire import Answer, Line, is_absent
@@ -21,7 +22,7 @@ from fedjob_workloads._studies.schemas.equation import Equation
 from fedjob_workloads._studies.schemas.propensity import Propensity
 from fedjob_workloads._studies.schemas.survival import CompetingRisks, PeriodModel, SurvivalSummary
 from fedjob_workloads._studies.schemas.validation import Performance
-from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 def term_name(parts: Sequence[Part]) -> str:

@@ -4,8 +4,9 @@ They are fields of `StudyResult`, so counts are true, and levels are normalised 
 event are the two *causes*. A *group* is a level of ``by``, or ``None`` for all rows.
 """
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer, Line
-from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest, Part
+from fedjob_workloads._tables.schemas.estimates import Effect, Part
 
 
 class ProbabilityAt(Answer):

@@ -11,7 +11,7 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._tables.fit import MAX_PARAMETERS
+from fedjob_protocol._tables.fit import MAX_PARAMETERS, HypothesisTest
 from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, wald_test
@@ -24,7 +24,7 @@ from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.periods import PeriodLikelihood
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._tables.formula.terms import Term, label
-from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 PERIODS: Final = "periods"
 _UNINFORMED: Final = "this period has no event at which different values are at risk; join it with another"

@@ -22,6 +22,7 @@ from typing import Any, Final, Literal, NamedTuple
 import numpy as np
 from typing_extensions import override
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates, Estimator
@@ -33,7 +34,7 @@ from fedjob_workloads._studies.rounds.view import DESIGN, Section
 from fedjob_workloads._studies.schemas.result import Coefficient, Regression
 from fedjob_workloads._studies.sections.models import model_of
 from fedjob_workloads._tables.formula.terms import Term, label
-from fedjob_workloads._tables.schemas.estimates import Effect, HypothesisTest
+from fedjob_workloads._tables.schemas.estimates import Effect
 
 MAIN: Final = "model"
 NULL: Final = "null"

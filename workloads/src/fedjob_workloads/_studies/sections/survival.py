@@ -16,6 +16,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent.rules import ALLOW, STRATIFY, USE_GRID
 from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
@@ -39,7 +40,6 @@ from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LO
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import label
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 LIFE_TABLE: Final = "life-table"
 PROPORTIONALITY: Final = "proportionality"

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 from typing_extensions import override
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.schemas.survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
@@ -24,7 +25,6 @@ from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK, StratifiedLogRank
 from fedjob_workloads._studies.survival.times import is_stratified_by_site
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class SurvivalSummarySection(Section):

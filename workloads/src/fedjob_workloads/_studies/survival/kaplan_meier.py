@@ -18,10 +18,10 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import critical_value
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.schemas.result import SurvivalCurve, SurvivalPoint
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 _NEARLY_HALF: Final = 2.0**-26
 """The distance from 0.5 within which a survival counts as exactly one half."""

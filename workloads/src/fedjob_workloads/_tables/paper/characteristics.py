@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fedjob_operator._report.document import Cell, Row, Variable
 from fedjob_operator._report.numerals import decimals_for_spread
+from fedjob_operator._report.performance import HiddenClasses
 from fedjob_operator._report.suppression import (
     hidden_cells,
     is_constant,
@@ -25,8 +26,8 @@ from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Outcome, SiteSummary, SurveyedSite
 from fedjob_workloads._tables.paper.columns import has_levels, is_categorical, name_of, spelling
-from fedjob_workloads._tables.paper.level_counts import rows_by_level
 from fedjob_workloads._tables.paper.row_counts import sites_of_hidden_size, sum_of_shown
+from fedjob_workloads._tables.survey.level_counts import rows_by_level
 from fedjob_workloads._tables.survey.totals import ALL_SITES
 
 
@@ -51,24 +52,38 @@ def table_one(sites: Sequence[SurveyedSite], *, is_evaluated: bool = False) -> t
     hidden_sites = sites_of_hidden_size(sites)
     variables = [_variable(column, sizes, min_count, hidden_sites) for column in columns]
     if first.design.outcome is not Outcome.NONE:
-        variables.append(outcome_of(sites, is_evaluated=is_evaluated))
+        variables.append(_outcome(sites, is_evaluated=is_evaluated))
     return tuple(variables)
 
 
-def outcome_of(sites: Sequence[SurveyedSite], *, is_evaluated: bool) -> Variable:
+def _outcome(sites: Sequence[SurveyedSite], *, is_evaluated: bool) -> Variable:
     """Describe the outcome, the last variable of `table_one`."""
     sizes = {site.name: site.summary.rows for site in sites}
     column = {site.name: site.summary.outcome for site in sites}
     hidden_sites = sites_of_hidden_size(sites)
     if is_evaluated:
-        hidden_sites |= with_cover(rare_outcomes(sites), sizes)
+        hidden_sites |= with_cover(_rare_outcomes(sites), sizes)
     outcome = _variable(column, sizes, min_cell(sites), hidden_sites)
     # Rows without an outcome are left out, so everyone knows that none is missing.
     missing = Row(name="missing", sites=dict.fromkeys(sizes, Cell(count=0)), overall=Cell(count=0))
     return outcome.model_copy(update={"missing": missing})
 
 
-def rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
+def hidden_classes(sites: Sequence[SurveyedSite]) -> HiddenClasses:
+    """Return the sizes of classes that Table 1 hides."""
+    if not sites:
+        return HiddenClasses()
+    outcome = _outcome(sites, is_evaluated=True)
+    design = sites[0].summary.design
+    are_plain_texts = design.data_set and design.outcome is Outcome.NONE
+    return HiddenClasses(
+        in_total=any(row.overall.count is None for row in outcome.levels),
+        at_sites=set() if are_plain_texts else outcome.hidden_sites,
+        rare_at=_rare_outcomes(sites),
+    )
+
+
+def _rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
     """Return the names of the sites at which few or no training rows have some class."""
     min_count = min_cell(sites)
     column = {site.name: site.summary.outcome for site in sites}

@@ -7,15 +7,33 @@ what the manifest declares.
 
 from collections.abc import Iterator, Sequence
 
+from fedjob_operator._api.resolve import traits
 from fedjob_operator._report.job_results import JobResults
-from fedjob_operator._report.methods.phrases import counted, outcome_text, software
+from fedjob_operator._report.methods.phrases import counted, software
 from fedjob_operator._report.suppression import min_cell
+from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._tables.columns import BySite, by_column
 from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Basis, Outcome
-from fedjob_workloads._tables.paper.columns import name_of
+from fedjob_protocol.declaration import ModelTraits
+from fedjob_workloads._tables.paper.columns import name_of, spelling
 from fedjob_workloads._tables.paper.project import project_methods, project_sample
 from fedjob_workloads._tables.paper.row_counts import held_out_line
+
+
+def regression_of(results: JobResults) -> ModelTraits | None:
+    """Return the traits of a regression on tables whose coefficients all sites share.
+
+    The user's algorithm may keep anything in the model's tensors, so only the estimates of its fit count.
+    """
+    spec = results.job.spec
+    has_personal_layers = bool(spec.model.exclude)
+    if not results.model.is_regression or results.preparation is None or has_personal_layers:
+        return None
+    has_custom_algorithm = spec.strategy.name not in STRATEGIES and traits(spec).has_site_code
+    if has_custom_algorithm and results.final.fit is None:
+        return None
+    return results.model
 
 
 def tables(results: JobResults) -> Iterator[str]:
@@ -34,6 +52,25 @@ def tables(results: JobResults) -> Iterator[str]:
         yield "Columns and categories were declared in the manifest."
 
 
+def outcome_text(results: JobResults) -> str:
+    """Name the label of a job on tables with the values that count as yes, as in "stage = III or IV".
+
+    Without those values, a reader could not tell which way an odds ratio points.
+    """
+    sites = results.survey.sites
+    label = sites[0].summary.label.name
+    if label.isdigit():  # a position, in place of a name
+        label = f"column {label}"
+    if results.preparation is None:
+        return label
+    positive = results.preparation.design.positive or ()
+    if not positive and len(results.classes) == 2:  # by default, the second class counts as yes
+        positive = results.classes[1:]
+    column = {site.name: site.summary.label for site in sites}
+    values = " or ".join(spelling(column, key) for key in positive)
+    return f"{label} = {values}" if values else label
+
+
 def _outcome(results: JobResults) -> Iterator[str]:
     sites = results.survey.sites
     survival_time = sites[0].summary.time
@@ -43,7 +80,7 @@ def _outcome(results: JobResults) -> Iterator[str]:
         yield f"The outcome was {outcome_text(results)}."
     if any(site.summary.without_label for site in sites):
         yield "Rows without an outcome were left out."
-    if results.regression:
+    if regression_of(results):
         yield from held_out_rows(results)
 
 
@@ -95,7 +132,7 @@ def standardised_inputs(results: JobResults, preparation: Preparation) -> Iterat
     has_numbers = any(term.level is None for term in preparation.terms)
     has_categories = any(term.level is not None for term in preparation.terms)
     if has_numbers:
-        units = "; coefficients are given in the units of the files" if results.regression else ""
+        units = "; coefficients are given in the units of the files" if regression_of(results) else ""
         yield f"Numbers were standardised by mean and standard deviation {origin}{units}."
     if has_categories:
         yield "Categories were coded as indicators, against one reference value each."

@@ -16,12 +16,12 @@ from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Basis, ColumnSummary
 from fedjob_workloads._tables.paper.columns import name_of
-from fedjob_workloads._tables.paper.data_methods import filled_columns, held_out_rows, input_columns
+from fedjob_workloads._tables.paper.data_methods import filled_columns, held_out_rows, input_columns, regression_of
 
 
 def reports_effects(results: JobResults) -> bool:
     """Return whether the job is a regression on observed values, or a stored one whose report has had effects."""
-    if not results.regression or results.preparation is None:
+    if not regression_of(results) or results.preparation is None:
         return False
     return not (results.preparation.only_predicts and filled_columns(results, results.preparation))
 
@@ -38,7 +38,7 @@ def withholds_intervals(results: JobResults) -> bool:
 
 def caveats(results: JobResults) -> Iterator[str]:
     """Yield the lines below the coefficients: which rows were held out, and the `limitations`."""
-    if not results.regression or results.preparation is None:
+    if not regression_of(results) or results.preparation is None:
         return
     yield from held_out_rows(results)
     yield from limitations(results)
@@ -49,7 +49,8 @@ def caveats(results: JobResults) -> Iterator[str]:
 
 def limitations(results: JobResults) -> Iterator[str]:
     """Yield the reasons why the estimates or their intervals may be wrong."""
-    if not results.regression or results.preparation is None:
+    regression = regression_of(results)
+    if not regression or results.preparation is None:
         return
     if filled := filled_columns(results, results.preparation):
         cause = f"Missing values in {shortened(filled, 8)} were filled, which biases the coefficients"
@@ -76,13 +77,28 @@ def limitations(results: JobResults) -> Iterator[str]:
         )
     has_real_sites = results.site_count > 1 and not results.is_simulated
     was_checked = any(record.confounded is not None for record in results.records)
-    if results.regression.has_intercept and has_real_sites and not was_checked:
+    if regression.has_intercept and has_real_sites and not was_checked:
         yield "It was not checked whether leaving out the site changes the estimates."
 
 
-def assumptions(results: JobResults) -> Iterator[str]:
+def inference(results: JobResults) -> Iterator[str]:
+    """Describe the assumptions of a regression, and the intervals that it gives."""
+    fit = results.final.fit
+    yield from _assumptions(results)
+    if fit and fit.estimates and reports_effects(results) and not withholds_intervals(results):
+        uses_student_t = fit.degrees_of_freedom is not None
+        distribution = "Student's t" if uses_student_t else "the normal distribution"
+        is_weighted = results.preparation is not None and bool(results.preparation.class_weights)
+        errors = " and sandwich standard errors" if fit.is_robust or is_weighted else ""
+        yield (
+            f"Wald 95 % intervals and two-sided p values use {distribution}{errors}, "
+            "without correction for multiple tests."
+        )
+
+
+def _assumptions(results: JobResults) -> Iterator[str]:
     """Yield what a regression assumes about the rows and the sites."""
-    regression = results.regression
+    regression = regression_of(results)
     if regression is None:
         return
     if regression.assumptions:

@@ -1,6 +1,6 @@
 """The description and the estimate of a coefficient, which the stored results of all methods of a study share."""
 
-from typing import Final, Literal
+from typing import Final
 
 from fedjob_protocol.wire import Answer, Line
 
@@ -30,18 +30,6 @@ class Effect(Answer):
     degrees_of_freedom: int | None = None
     """The degrees of freedom of Student's t; ``None`` if the estimate is taken as normal."""
     reason: Line | None = None
-
-
-class HypothesisTest(Answer):
-    """A test of a term, of the curves, or of the sites."""
-
-    name: Line
-    method: Literal["F", "LikelihoodRatio", "Wald", "Score", "LogRank", "CochranQ", "Gray"]
-    statistic: float
-    """F, or else chi-squared."""
-    degrees_of_freedom: int
-    residual_degrees_of_freedom: int | None = None
-    p: float
 
 
 def changes_much(pooled: Effect, within: Effect) -> bool:

@@ -19,8 +19,8 @@ from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import ColumnSummary, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import State
 from fedjob_protocol.strategies._newton import as_vector
-from fedjob_workloads._tables.paper.level_counts import rows_by_level
 from fedjob_workloads._tables.schemas.estimates import Effect, changes_much
+from fedjob_workloads._tables.survey.level_counts import rows_by_level
 
 FEW_ROWS: Final = 0.05
 """A check without findings still counts if sites with less than this share of the rows had to be taken as one."""

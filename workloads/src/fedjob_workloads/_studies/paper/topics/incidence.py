@@ -6,6 +6,7 @@ Each of these two causes has a figure, in the place of the Kaplan-Meier curves, 
 from collections.abc import Sequence
 from typing import Final
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, cause_title, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -13,7 +14,6 @@ from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit,
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.survival import IncidenceCurve
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 _METHOD: Final = "Aalen\N{EN DASH}Johansen"
 

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.paper.by_time import (
     HazardRatio,
     hazard_cells,
@@ -17,7 +18,6 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Remark, TextTable, table_row
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class PeriodRatio(HazardRatio):

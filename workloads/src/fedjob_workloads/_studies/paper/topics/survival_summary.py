@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from fedjob_operator._report.numerals import short_text
+from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
@@ -12,7 +13,6 @@ from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.survival import MedianFollowUp
 from fedjob_workloads._tables.formula.terms import label
-from fedjob_workloads._tables.schemas.estimates import HypothesisTest
 
 
 class FollowUpTime(Answer):
