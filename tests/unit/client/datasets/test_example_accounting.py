@@ -7,12 +7,12 @@ from collections import defaultdict
 import pytest
 
 from fedjob_client._datasets.examples import PromptAnswer
-from fedjob_client._program.examples import as_entry, texts_of
 from fedjob_client.errors import ClientError, ColumnError
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.media.label_warnings import class_doubts
 from fedjob_workloads._tables.media.picture_folders import list_folder
+from fedjob_workloads._tables.site.example_prediction import as_entry, texts_of
 from fedjob_workloads._tables.survey.flags import flagged, pooled_columns, site_flags
 from tests.support.example_sites import alone, client, folders, jsonl, picture, refusal, surveyed
 from tests.unit.client.datasets.test_images import table_of

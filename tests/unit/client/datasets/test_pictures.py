@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedjob_workloads._tables.media.pictures import parse_size, read_pictures, uploaded_files
+from fedjob_client._program.pictures import parse_size, read_pictures, uploaded_files
 
 
 def test_an_image_becomes_a_row_of_pixels_of_the_models_size(tmp_path):

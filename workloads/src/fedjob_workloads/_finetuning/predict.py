@@ -18,7 +18,6 @@ from fedjob_client._policy.admission import permitted_model
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.offers import set_parameters
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._program.examples import predict_examples
 from fedjob_client._program.service import load_job
 from fedjob_client.errors import DataError, ModelError
 from fedjob_client.settings import Settings
@@ -27,6 +26,7 @@ from fedjob_protocol._storage.prediction_table import prediction_table
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
+from fedjob_workloads._tables.site.example_prediction import predict_examples
 
 
 class _NewExamples(NamedTuple):

@@ -16,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._program import examples as _examples
+from fedjob_client._program.pictures import WRITING, parse_size, read_pictures
 from fedjob_client._program.service import Service
 from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client._tasks.trainer_thread import Result
@@ -28,7 +28,7 @@ from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.media.pictures import WRITING, parse_size, read_pictures
+from fedjob_workloads._tables.site import example_prediction as _examples
 from fedjob_workloads._tables.site.prediction import predict_held_out, predict_rows, read_rows
 
 MAX_PREDICTED_SAMPLES: Final = 10_000

@@ -15,6 +15,7 @@ from starlette.responses import JSONResponse, Response
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
+from fedjob_client._program.pictures import listed_files, uploaded_files
 from fedjob_client._program.predictions import (
     PredictAnswer,
     PredictRequest,
@@ -39,7 +40,6 @@ from fedjob_protocol._http.application import (
 )
 from fedjob_protocol._http.server import check_same_origin
 from fedjob_protocol.config import Role
-from fedjob_workloads._tables.media.pictures import listed_files, uploaded_files
 
 MAX_SERVED_TABLE_BYTES: Final = 32 << 20
 FORM_MARGIN: Final = 4096

@@ -8,8 +8,8 @@ import json
 import sys
 from pathlib import Path
 
-from fedjob_client._program.examples import as_entry, texts_in
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.site.example_prediction import as_entry, texts_in
 
 
 def main() -> None:
