@@ -10,7 +10,7 @@ from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer
 from fedjob_client.trainer import EvalConfig, TrainConfig
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.support.example_sites import COLOURS, client, folders, jsonl, picture
 from tests.support.runs import fedjob, manifest, write_manifest
 

@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_client.errors import DataError
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.support.example_sites import client, folders
 
 

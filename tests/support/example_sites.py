@@ -16,7 +16,7 @@ from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Params, TrainConfig, Update
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.site.trainer import TableTrainer
 
 COLOURS = {"blue": (0, 0, 255), "green": (0, 255, 0), "red": (255, 0, 0)}

@@ -29,7 +29,7 @@ from fedjob_protocol.aggregator_api import Contribution, RoundRecord, StrategySe
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from fedjob_workloads._tables.survey.totals import pool_totals, survey_layout
 from tests.support.disclosure.project import MAX_ROUNDS, Analysis, Exchange, run_recorded

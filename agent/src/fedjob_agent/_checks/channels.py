@@ -22,7 +22,7 @@ from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 
 
 def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:

@@ -329,12 +329,12 @@ def _run(settings: Settings) -> NoReturn:
     with collector_paused():
         from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
         from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
+        from fedjob_client._program.loading import prepare_server  # noqa: PLC0415
         from fedjob_client._program.service import load_job  # noqa: PLC0415
         from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
         from fedjob_client._tasks.training import admit  # noqa: PLC0415
         from fedjob_client.app import serve  # noqa: PLC0415
         from fedjob_workloads._tables.checks.proposals import refuse_unread_draft  # noqa: PLC0415
-        from fedjob_workloads._tables.site.example_prediction import prepare_server  # noqa: PLC0415
 
     try:
         check_own_key(settings.site, settings.state_dir)

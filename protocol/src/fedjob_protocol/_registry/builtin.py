@@ -729,6 +729,7 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
     },
     "tables": {
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
+        "files": "fedjob_workloads._tables.files:FILES",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",
         "report": "fedjob_workloads._tables.report:REPORT",
     },

@@ -27,6 +27,7 @@ PartName = Literal[
     "draft",
     "policy",
     "trainer",
+    "files",
     "columns",
     "guard",
     "offer",

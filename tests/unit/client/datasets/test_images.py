@@ -13,7 +13,7 @@ from fedjob_client.errors import ClientError, DataError, RefusedError, SettingsE
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol.config import DataConfig, ModelConfig, PartitionConfig, Role
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.media import picture_listing
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from tests.support.example_sites import COLOURS, alone, client, folders, picture, surveyed

@@ -12,7 +12,7 @@ from fedjob_client.data._picture_losses import Loss
 from fedjob_client.data.picture_files import _measure_conversion, read_picture
 from fedjob_client.errors import ClientError
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.support.example_sites import client, refusal, surveyed
 from tests.unit.client.datasets.test_picture_files import NOISE, saved
 

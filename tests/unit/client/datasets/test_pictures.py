@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from fedjob_client._program.pictures import parse_size, read_pictures, uploaded_files
+from fedjob_client._program.pictures import listed_files, parse_size, read_pictures
 
 
 def test_an_image_becomes_a_row_of_pixels_of_the_models_size(tmp_path):
@@ -48,7 +48,7 @@ def test_an_invalid_image_is_reported(content):
 @pytest.mark.parametrize("content", [b"", b"a\rb\nc\r\n", bytes(range(256)) * 9, b"--x--\r\n--", b"\r\n"])
 def test_files_of_a_form_are_read_byte_by_byte(content):
     head = b'--b\r\nContent-Disposition: form-data; name="file"; filename="a.png"\r\nContent-Type: image/png\r\n\r\n'
-    assert uploaded_files("multipart/form-data; boundary=b", head + content + b"\r\n--b--\r\n") == {"a.png": content}
+    assert listed_files("multipart/form-data; boundary=b", head + content + b"\r\n--b--\r\n") == [("a.png", content)]
 
 
 def test_the_size_defaults_to_the_data_set_size():

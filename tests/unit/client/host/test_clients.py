@@ -20,7 +20,7 @@ from fedjob_client.errors import DataError, TrainerError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Update
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.site import site_table
 from tests.support.hosted import a_host_config, assert_same_on_hosts, state_files, trained
 

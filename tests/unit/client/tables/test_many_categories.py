@@ -11,7 +11,7 @@ from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol.strategies._fedavg import FedAvg
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.training import TrainingConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.site import preprocessing
 from fedjob_workloads._tables.site.prediction import predict_rows
 from tests.support.cohorts import OUTCOMES, cohort, trainers

@@ -11,7 +11,7 @@ from fedjob_client._models.weighted import weighted_gradient
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._numerics.scores import bins, pooled_metrics
 from fedjob_protocol._numerics.sums import added, to_fixed
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.support.cohorts import cohorts, trainers
 
 

@@ -9,7 +9,7 @@ from fedjob_client.errors import ClientError
 from fedjob_protocol._numerics.sums import centred, power_sums
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import Question, SiteSummary
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.support.cohorts import cohort, cohorts, trainers
 
 

@@ -7,13 +7,13 @@ from tempfile import TemporaryDirectory
 import fedjob
 from fedjob_client._datasets.disclosure import OWN_CLIENT
 from fedjob_client._training.simulation import run_rounds
-from fedjob_client.testing import _table_trainers
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults as StoredStudy
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 from fedjob_workloads._studies.algorithm import Study
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
+from fedjob_workloads._tables.checks.simulated_sites import table_trainers
 
 
 def stored_study(table, formula, parameters=None, limits=OWN_CLIENT, **settings):
@@ -24,7 +24,7 @@ def stored_study(table, formula, parameters=None, limits=OWN_CLIENT, **settings)
     }
     study = Study(formula=formula, **settings)
     with TemporaryDirectory() as folder:
-        trainers = _table_trainers(study, tables, "none", parameters or {}, limits, Path(folder))
+        trainers = table_trainers(study, tables, "none", parameters or {}, limits, Path(folder))
         survey, preparation = survey_here(trainers)
         assert preparation, survey.errors
         end = run_rounds(study, [*trainers.values()], preparation, rounds=200)

@@ -13,7 +13,7 @@ from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.config import Device
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.sections import regression, table_one
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from tests.unit.client.builders import a_config
 from tests.unit.workloads.studies.test_regression import assert_equal, logit

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client.testing import _table_trainers, simulate
+from fedjob_client.testing import simulate
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.flags import flags_against_totals
@@ -17,7 +17,8 @@ from fedjob_workloads._studies.inputs.totals import PooledInput, PooledOutline
 from fedjob_workloads._studies.schemas.inputs import study_inputs
 from fedjob_workloads._studies.schemas.outline import InputOutline
 from fedjob_workloads._studies.site.placeholder_dates import is_placeholder_date
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
+from fedjob_workloads._tables.checks.simulated_sites import table_trainers
 from fedjob_workloads._tables.survey.pooling import pool
 from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.test_codes import MASKS
@@ -51,7 +52,7 @@ def clinic(seed, rows=160):
 def compared(folder, tables, study, *, is_masked, limits=OWN_CLIENT):
     """Return the findings about the inputs, with each message passed through JSON."""
     names = dict(enumerate("abcdefgh"[: len(tables)]))
-    trainers = _table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
+    trainers = table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
     sites = [
         SimpleNamespace(outline=partial(each.site.outline, limits=each.limits), has_noise=False, tell_owner=print)
         for each in trainers.values()

@@ -8,14 +8,14 @@ import pandas as pd
 import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client.testing import _table_trainers
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.inputs.outcome_rules import Tally, uneven_arms
 from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.schemas.outcomes import Arm, AskedOutcome, AskedOutcomes
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
+from fedjob_workloads._tables.checks.simulated_sites import table_trainers
 from tests.support.disclosure.project import LocalProject
 from tests.unit.client.policy import strict_member
 from tests.unit.client.tables.test_codes import MASKS
@@ -54,7 +54,7 @@ def without_deaths(table):
 def warnings_of(folder, tables, *, is_masked=False, limits=OWN_CLIENT, **settings):
     study = Study(**settings)
     names = {index: f"s{index}" for index in range(len(tables))}
-    trainers = _table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
+    trainers = table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
     sites = [
         SimpleNamespace(outcome_counts=partial(each.site.outcome_counts, limits=each.limits), has_noise=False)
         for each in trainers.values()

@@ -14,7 +14,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Analysis
 from fedjob_protocol.config import ClientConfig, DataConfig, Device, ModelConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._trees.boosting.arrays import as_words
 from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest

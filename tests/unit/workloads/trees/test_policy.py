@@ -11,7 +11,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ArchitectureError, RefusedError
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from tests.unit.client.federation.approval.hospital import SECURE, Hospital, an_analysis
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 from tests.unit.client.policy.test_site import wanted

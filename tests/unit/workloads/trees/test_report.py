@@ -25,7 +25,7 @@ from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._numerics.sums import to_fixed
 from fedjob_protocol._numerics.tensors import encode, sha256_of
 from fedjob_protocol.aggregator_api import RoundLog
-from fedjob_workloads._tables.checks.rehearsal import survey_here
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._trees.boosting.forest import NODE_FIELDS, Forest
 from tests.support.builders import a_job, chain_digest, record
 from tests.support.cohorts import cohorts, study

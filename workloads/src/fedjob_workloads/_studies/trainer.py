@@ -10,6 +10,7 @@ from typing import Final
 
 from typing_extensions import override
 
+from fedjob_client._training.surveyed import TrialRound
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import Trainer
@@ -40,7 +41,7 @@ from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob, TableSource
-from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TableWorkload, TrialRound
+from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TableWorkload
 
 
 class StudyTrainerPart(TableWorkload):

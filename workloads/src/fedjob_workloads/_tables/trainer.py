@@ -1,15 +1,22 @@
 """Tell a client how to read a table, images or texts."""
 
-from collections.abc import Callable
-from typing import Final
+# ruff: noqa: PLC0415 - a job needs nothing of `checks`
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, Final
 
 from typing_extensions import override
 
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.workload import WorkloadTrainer
+from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.errors import RefusedError
-from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_client.trainer import Array, ClientContext, Trainer
+from fedjob_protocol._messages.client_api import SurveyRequest
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import IMAGES, TEXTS, TableSurvey
+from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
 from fedjob_workloads._tables.site.trainer import TableTrainer
@@ -39,6 +46,32 @@ class DataSetsPart(WorkloadTrainer):
         if config.role is Role.TRAINER:
             provenance.watch(trainer.site.files)
         return trainer
+
+    @override
+    def survey(self, trainers: Mapping[str, Any]) -> tuple[TableSurvey, Preparation | None]:
+        from fedjob_workloads._tables.checks.local_survey import survey_here
+
+        return survey_here(trainers)
+
+    @override
+    def simulated_sites(
+        self,
+        algorithm: Algorithm,
+        sites: Mapping[str, Any],
+        model: str,
+        parameters: Mapping[str, Any],
+        limits: Disclosure,
+        folder: Path,
+    ) -> dict[str, SurveyedTrainer]:
+        from fedjob_workloads._tables.checks.simulated_sites import table_trainers
+
+        return table_trainers(algorithm, sites, model, parameters, limits, folder)
+
+    @override
+    def training_labels(self, request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
+        from fedjob_workloads._tables.checks.shares import training_labels
+
+        return training_labels(request)
 
 
 TRAINER: Final = DataSetsPart()

@@ -27,6 +27,7 @@ from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals, watching_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
+from fedjob_client._lifecycle.workload import data_part
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tasks.training_checks import check_scales
@@ -48,10 +49,10 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.trial import TrialOptions
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
-from fedjob_workloads._tables.checks.rehearsal import survey_here
 
 FATES: Final = {
     "shared": "in the job's model",
@@ -184,12 +185,9 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watch
 
 
 def _try_algorithm(preparation: Preparation | None, training: TrainingConfig, job: Loaded) -> dict[str, Any]:
-    table = job.table
-    if table is not None:
-        trial = table.workload_part.trial_round(job.config, table.site)
-        if trial is not None:
-            print(trial.line)
-            return trial.results
+    if job.table is not None and (trial := job.table.trial_round()):
+        print(trial.line)
+        return trial.results
     outcome = first_round(job.config, job.trainer, preparation, training)
     titles = ", ".join(outcome["results"]) or "none"
     print(f"algorithm: {outcome['name']} took round 1 with this client alone; results: {titles}")
@@ -200,9 +198,8 @@ def _survey(job: Loaded) -> Preparation | None:
     """Derive the preparation from this client's data alone; ``None`` if they need none."""
     if job.table is None:
         return None
-    if job.examples is not None:
-        job.examples.begin_trial()
-    survey, preparation = survey_here({job.config.group: job.table})
+    job.table.begin_trial()
+    survey, preparation = data_part(TABLE).survey({job.config.group: job.table})
     for line in (*survey.notes, *survey.warnings):
         print(f"note: {line}")
     if preparation is None:

@@ -20,12 +20,12 @@ from fedjob_client._datasets.database_urls import RESULT_SUFFIX, untyped_twin
 from fedjob_client._datasets.offer import OfferedData
 from fedjob_client._datasets.scratch import Scratch
 from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
+from fedjob_protocol._registry.workloads import all_parts, part_of_data
 from fedjob_protocol._storage.object_errors import Failure, ObjectError
 from fedjob_protocol._storage.object_store import Remote
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
-from fedjob_protocol._tables.summary import IMAGES
+from fedjob_protocol._tables.summary import IMAGES, TABLE
 from fedjob_protocol.config import DataConfig
-from fedjob_workloads._tables.reading.catalogs import catalog_locations
 
 PARALLEL_FILES: Final = 8
 
@@ -34,6 +34,23 @@ _scratch = cache(Scratch)
 _versions: dict[Path, object] = {}
 """Version of the object in each file."""
 _lock = threading.Lock()
+
+
+class WorkloadFiles:
+    """The part ``files`` of a workload: what a client has to know of formats in order to copy and watch its data."""
+
+    def companions(self, location: str) -> list[str]:  # noqa: ARG002 - workloads need it
+        """Return the paths or URLs at which a further part of a file may be, by preference."""
+        return []
+
+    def export_query(self, database: str, query: str, file: Path, twin: Path) -> None:
+        """Write the result of a query, and its `untyped_twin`; raise `DataError` or `StoreUnreachableError`."""
+        raise NotImplementedError
+
+
+def companions(location: str) -> list[str]:
+    """Return `WorkloadFiles.companions` of all workloads."""
+    return [other for part in all_parts("files", WorkloadFiles) for other in part.companions(location)]
 
 
 def local_data(data: DataConfig) -> DataConfig:
@@ -56,8 +73,7 @@ def local_table(location: str, query: str | None) -> str:
     database = local_copy(location)
     if query is None:
         return database
-    from fedjob_workloads._tables.databases.queries import export_query  # noqa: PLC0415 - pyarrow, only after a fork
-
+    tables = part_of_data("files", WorkloadFiles, TABLE)
     name = hashlib.sha256(f"{location}\0{query}".encode()).hexdigest()
     try:
         with _lock:
@@ -66,7 +82,7 @@ def local_table(location: str, query: str | None) -> str:
             DOWNLOAD_ORIGINS.update({str(file): location, str(twin): location})
             fresh = file.with_suffix(".new")
             fresh_twin = file.with_suffix(".new-twin")
-            export_query(database, query, fresh, fresh_twin)
+            tables.export_query(database, query, fresh, fresh_twin)
             fresh_twin.replace(twin)
             return str(fresh.replace(file))
     except (DataError, StoreUnreachableError) as error:
@@ -88,7 +104,7 @@ def local_copy(location: str) -> str:
     try:
         with _lock:
             copy = _mirror(Remote(location))
-            _mirror_catalog(location)
+            _mirror_companion(location)
             return str(copy)
     except ObjectError as error:
         if error.failure is Failure.UNREACHABLE:
@@ -128,9 +144,9 @@ def copy_folder_of(file: Path) -> None:
             _copy_pictures("/".join([url, *file.parent.relative_to(bucket).parts, ""]))
 
 
-def _mirror_catalog(location: str) -> None:
-    """Copy the value labels of a SAS file. If there are none, the reader names the columns that lack them."""
-    for url in catalog_locations(location):
+def _mirror_companion(location: str) -> None:
+    """Copy the first of a file's `companions` that exists. If none does, the reader says what it lacks."""
+    for url in companions(location):
         try:
             _mirror(Remote(url))
         except ObjectError as error:

@@ -2,14 +2,12 @@
 
 A job's ``data.parameters`` come from the coordinator, who could use them to probe the rows: by guessing that a
 patient's name is a column name, for example. So when a site admits a job, it records in an `Offer` which settings are
-its own, and which only the job has chosen. The offer travels with the data's configuration to every reader, and
-restricts the reader's options, a `Wanted`.
+its own, and which only the job has chosen. The offer travels with the data's configuration to every reader.
 
 This module must not import NumPy, since the site's policy imports it.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 
 from pydantic import Field
 
@@ -19,7 +17,6 @@ from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.reading.options import Wanted
 
 
 class StrictTerms(Message):
@@ -51,26 +48,6 @@ class StrictTerms(Message):
             return frozenset()
         return frozenset(key for key, terms in self.offered.items() if terms.kind is Kind.CATEGORY)
 
-    def limited(self, wanted: Wanted) -> Wanted:
-        """Restrict the reader's options, so that only the offered columns exist for the job."""
-        if self.offered is None:
-            return wanted
-        offered_keys = frozenset(self.offered)
-        header_names = {key for key in offered_keys if not key.isdecimal()}  # a number is a column's position
-        readable = offered_keys if wanted.only is None else wanted.only & offered_keys
-        # Ignoring a column that `recode` renames is an error, which would confirm a guess at its name in the file.
-        ignorable = offered_keys | self.withheld
-        offered_as_categories = self.categorical - wanted.numeric
-        return replace(
-            wanted,
-            expected=wanted.expected | header_names,
-            ignored=wanted.ignored & ignorable,
-            only=readable,
-            categorical=wanted.categorical | offered_as_categories,
-            groups=wanted.groups & offered_keys,
-            offered=self.offered,
-        )
-
 
 class Offer(Message):
     """A site's terms for one job. Readers trust the site's parameters, but not the job's."""
@@ -100,16 +77,6 @@ class Offer(Message):
         """Keys or positions of the columns that may be used even if they look like identifiers, dates or free text."""
         places = () if self.label_place is None else (self.label_place,)
         return frozenset((*self.columns, *places))
-
-    def limited(self, wanted: Wanted) -> Wanted:
-        """Restrict the reader's options, so that a job can neither make a row the header, nor use an identifier."""
-        wanted = replace(
-            wanted,
-            expected=wanted.expected & self.columns,  # only the site's names help to find the header
-            released=self.released,
-            last_epoch=self.last_epoch,
-        )
-        return self.strict.limited(wanted)
 
 
 class OfferedData(DataConfig):

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 import xxhash
 
-from fedjob_workloads._tables.reading.catalogs import catalog_locations
+from fedjob_client._datasets.downloads import companions
 
 MAX_LISTED_FILES: Final = 100_000
 MAX_READ_FILES: Final = 2000
@@ -45,9 +45,7 @@ class DataFiles:
 
     def __init__(self, roots: Sequence[Path], state_dir: Path | None = None) -> None:
         self._roots = [root.absolute() for root in roots]
-        # A SAS file keeps the labels of its values in a separate catalog, which is part of the data.
-        catalogs = [Path(path) for root in self._roots for path in catalog_locations(str(root))]
-        self._roots += catalogs
+        self._roots += [Path(path) for root in self._roots for path in companions(str(root))]
         self._skipped: set[str] = set()
         if state_dir:
             resolved = state_dir.resolve()

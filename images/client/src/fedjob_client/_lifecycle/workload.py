@@ -5,14 +5,21 @@ model answers `factory`, and that of the data set answers the rest.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
 
+from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError
-from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory
+from fedjob_client.trainer import Array, ClientContext, Trainer, TrainerFactory
+from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol._registry.workloads import part_of_data, part_of_job
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig
 
 
@@ -33,6 +40,26 @@ class WorkloadTrainer:
     ) -> SurveyedTrainer:
         """Return the trainer that answers the survey of a data set, and then calls ``make``; raise `ClientError`."""
         raise DataError(f"data {data_set}: has no data check, but the trainer needs one; use another data set")
+
+    def survey(self, trainers: Mapping[str, Any]) -> tuple[TableSurvey, Preparation | None]:
+        """Survey this part's trainers in one process, by site, and prepare them unless there are errors."""
+        raise NotImplementedError
+
+    def simulated_sites(
+        self,
+        algorithm: Algorithm,
+        sites: Mapping[str, Any],
+        model: str,
+        parameters: Mapping[str, Any],
+        limits: Disclosure,
+        folder: Path,
+    ) -> dict[str, SurveyedTrainer]:
+        """Return a trainer for the data of each site of `simulate`. It may write files to ``folder``."""
+        raise NotImplementedError
+
+    def training_labels(self, request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
+        """For `fedjob partition`: by client with surveyed data, return its labels and the job's number of classes."""
+        raise NotImplementedError
 
 
 def built_in_factory(config: ClientConfig) -> TrainerFactory:

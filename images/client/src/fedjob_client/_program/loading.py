@@ -10,14 +10,15 @@ from collections.abc import Callable
 from typing_extensions import override
 
 from fedjob_client._datasets.shared import SharedData
+from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._program.backend import job_backend
 from fedjob_client._training.personal import Store, given_layers
+from fedjob_client._training.wrappers import table_of
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
 from fedjob_protocol.config import ClientConfig, Role
-from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.site_rules import guard_rows
 
@@ -49,7 +50,7 @@ class JobLoader(TrainerLoader):
         site = self._settings.site
         folder = self._settings.state_dir
         guard_rows(site, config, context, trainer, folder, is_trial=False, make_history=self._make_history)
-        if isinstance(trainer, TableTrainer):
+        if table_of(trainer) is not None:
             job_backend(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer
 
@@ -61,3 +62,11 @@ class JobLoader(TrainerLoader):
             # A model server has trained no personal layers, so they come from the model's file.
             store = given_layers(self._model.params, config.model.exclude)
         return super()._new_trainer(config, store, context, meaning)
+
+
+def prepare_server(loaded: Loaded) -> None:
+    """Load a model server's pretrained weights before it is ready: a download would outlast the first request."""
+    if loaded.config.role is not Role.SERVER or loaded.model is None or loaded.model.preparation is None:
+        return
+    if loaded.table is not None and loaded.table.has_examples:
+        loaded.table.prepare(loaded.model.preparation)

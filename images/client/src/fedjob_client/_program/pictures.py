@@ -21,11 +21,6 @@ IMAGE_SIZES: Final[Mapping[str, tuple[int, int, int]]] = MappingProxyType(
 """Height, width and channels of the pictures of built-in data sets."""
 
 
-def uploaded_files(content_type: str, body: bytes) -> dict[str, bytes]:
-    """Return the files of a form, by name."""
-    return dict(listed_files(content_type, body))
-
-
 def listed_files(content_type: str, body: bytes) -> list[tuple[str, bytes]]:
     """Return name and content of each file of a form. Files from different folders may have the same name."""
     head = f"Content-Type: {content_type}\r\n\r\n".encode("latin-1")

@@ -1,6 +1,6 @@
 """Answer ``POST /predict`` of a client or a model server, with the last model that it has received.
 
-The route calls one ``predict_for_…`` function, by the job's kind of data: arrays of numbers, images or texts, a table,
+The route calls one ``predict_for_…`` function, by the job's kind of data: arrays of numbers, a table, images or texts,
 or a CSV file of numbers. A request has either new inputs, or asks for samples. The trainer predicts in its own thread,
 so a request waits for a running training.
 """
@@ -21,15 +21,13 @@ from fedjob_client._program.service import Service
 from fedjob_client._reproducibility.keras_names import numbered_anew
 from fedjob_client._tasks.trainer_thread import Result
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._training.wrappers import prepare, table_of
+from fedjob_client._training.surveyed import PredictionInputs, SurveyedTrainer
+from fedjob_client._training.wrappers import prepare
 from fedjob_client.errors import ClientError, DataError, one_line
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import widened
-from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.site import example_prediction as _examples
-from fedjob_workloads._tables.site.prediction import predict_held_out, predict_rows, read_rows
 
 MAX_PREDICTED_SAMPLES: Final = 10_000
 PREDICT_SECONDS: Final = 60.0
@@ -152,63 +150,23 @@ def _predict_pixels(trainer: Trainer, params: Params, rows: Array, size: Size, n
     return outputs
 
 
-def examples_kind(service: Service) -> str | None:
-    """Return ``images`` or ``texts`` if the job's model takes them."""
-    model = service.transfer.model
-    if service.loaded is None or service.loaded.examples is None:
-        return None
-    if model and model.preparation:  # the job itself may call its data by a name from the sites' policies
-        return model.preparation.design.data_set
-    return service.loaded.config.data.name
-
-
-async def predict_for_examples(
-    service: Service, request: Request, wanted: PredictRequest, files: Sequence[tuple[str, bytes]]
-) -> Response:
-    """Predict for images or texts, which are prepared as in training."""
-    assert service.loaded is not None
-    model = _last_model(service)
-    trainer = service.loaded.trainer
-    parameters = service.loaded.config.data.parameters
-    takes_images = examples_kind(service) == IMAGES
-    if request.query_params.keys() & {"size", "invert"}:
-        raise Refusal(ErrorCode.BAD_REQUEST, "this model prepares its inputs as in training; omit size and invert")
-
-    def work() -> dict[str, Any]:
-        prepare(trainer, model.preparation)
-        table = table_of(trainer)
-        assert table is not None
-        if wanted.samples is not None:
-            return _examples.predict_samples(table, model.params, wanted.start, wanted.samples)
-        if takes_images:
-            assert model.preparation is not None
-            pictures = _examples.pictures_of(files, parameters, model.preparation.design.window)
-            return _examples.predict_examples(table, model.params, pictures)
-        texts = [text for name, content in files for text in _examples.texts_in(name, content, parameters)]
-        if not texts:
-            texts = _examples.texts_of(wanted.inputs, parameters)
-        return _examples.predict_examples(table, model.params, texts)
-
-    timeout_message = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
-    return JSONResponse({**await _in_worker(service, work, timeout_message), "round": model.round})
-
-
 async def predict_for_table(
-    service: Service, loaded: Loaded, wanted: PredictRequest, files: Mapping[str, bytes], id_column: str | None
+    service: Service,
+    table: SurveyedTrainer,
+    request: Request,
+    wanted: PredictRequest,
+    files: Sequence[tuple[str, bytes]],
 ) -> Response:
-    """Predict for the rows of a table, whose columns are matched by name and prepared as in training."""
+    """Predict for the rows of a table, or for images or texts."""
     model = _last_model(service)
-    trainer = loaded.trainer
+    query = request.query_params
+    if table.has_examples and query.keys() & {"size", "invert"}:
+        raise Refusal(ErrorCode.BAD_REQUEST, "this model prepares its inputs as in training; omit size and invert")
+    asked = PredictionInputs(**dict(wanted), files=files, id_column=query.get("id"))
 
     def work() -> dict[str, Any]:
-        prepare(trainer, model.preparation)
-        table = table_of(trainer)
-        assert table is not None
-        assert model.preparation is not None
-        if wanted.samples is not None:
-            return predict_held_out(table, model.params, wanted.samples)
-        rows = read_rows(wanted.inputs, files, loaded.config.data.parameters, model.preparation, id_column)
-        return predict_rows(table, model.params, rows)
+        prepare(table, model.preparation)
+        return table.predicted(model.params, asked)
 
     return JSONResponse({**await _in_worker(service, work), "round": model.round})
 
@@ -236,16 +194,15 @@ def _last_model(service: Service) -> LoadedModel:
     return model
 
 
-async def _in_worker(
-    service: Service, work: Callable[[], Result], timeout_message: str = "this client is training; try again later"
-) -> Result:
+async def _in_worker(service: Service, work: Callable[[], Result]) -> Result:
     """Run a prediction in the trainer's thread, and turn its errors into a `Refusal`."""
     isolated_work = numbered_anew()(work)  # it must not change how Keras names the layers of a training
     try:
         async with asyncio.timeout(PREDICT_SECONDS):
             return await service.worker.run(isolated_work)
     except TimeoutError:
-        raise Refusal(ErrorCode.UNAVAILABLE, timeout_message) from None
+        message = "this client is training, or the inputs are too many; try again later, or send fewer at a time"
+        raise Refusal(ErrorCode.UNAVAILABLE, message) from None
     except Refusal:
         raise
     except ClientError as error:

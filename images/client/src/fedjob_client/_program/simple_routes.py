@@ -15,16 +15,14 @@ from starlette.responses import JSONResponse, Response
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
-from fedjob_client._program.pictures import listed_files, uploaded_files
+from fedjob_client._program.pictures import listed_files
 from fedjob_client._program.predictions import (
     PredictAnswer,
     PredictRequest,
     as_numbers,
-    examples_kind,
     outputs_answer,
     pixel_rows,
     predict_for_csv,
-    predict_for_examples,
     predict_for_job,
     predict_for_table,
 )
@@ -83,36 +81,31 @@ async def predict(request: Request) -> Response:
     content_type = request.headers.get("Content-Type", "")
     is_form = content_type.startswith("multipart/form-data")
     body = await read_body(request, _form_limit(service.loaded) if is_form else routes.MAX_JSON_BODY_BYTES)
-    takes_images_or_texts = bool(examples_kind(service))
-    id_column = request.query_params.get("id")
-    if is_form and takes_images_or_texts:
-        return await predict_for_examples(service, request, PredictRequest(), listed_files(content_type, body))
-    reads_csv = service.loaded is not None and service.loaded.context.column_order is not None
-    has_csv_files = is_form and reads_csv and "size" not in request.query_params  # with a size, they are images
-    if service.loaded and has_csv_files:
-        return await predict_for_csv(service, service.loaded, uploaded_files(content_type, body))
-    if is_form and service.loaded and service.loaded.table is not None:
-        files = uploaded_files(content_type, body)
-        return await predict_for_table(service, service.loaded, PredictRequest(), files, id_column)
+    files = listed_files(content_type, body) if is_form else []
+    loaded = service.loaded
+    table = loaded.table if loaded else None
+    if is_form and table is not None:
+        return await predict_for_table(service, table, request, PredictRequest(), files)
+    are_images = "size" in request.query_params
+    if is_form and loaded and loaded.context.column_order and not are_images:
+        return await predict_for_csv(service, loaded, dict(files))
     size = None
     if is_form:
-        rows, size = pixel_rows(service, request, uploaded_files(content_type, body))
+        rows, size = pixel_rows(service, request, dict(files))
         wanted = PredictRequest(inputs=rows)
     else:
         wanted = _parse(PredictRequest, body)
-    _check_fields(wanted, takes_images_or_texts=takes_images_or_texts)
-    if service.loaded is None:
+    _check_fields(wanted, takes_images_or_texts=table is not None and table.has_examples)
+    if loaded is None:
         if wanted.inputs is None:
             raise Refusal(ErrorCode.BAD_REQUEST, 'samples require the data of a job; use {"inputs": [...]}')
         lab: Lab = request.app.state.lab
         return outputs_answer(predict_simple(lab.trained(), as_numbers(wanted.inputs)), round_number=None, labels=None)
     if wanted.samples is not None:
         _check_samples(service, request)
-    if takes_images_or_texts:
-        return await predict_for_examples(service, request, wanted, files=())
-    if service.loaded.table is not None:
-        return await predict_for_table(service, service.loaded, wanted, files={}, id_column=id_column)
-    return await predict_for_job(service, service.loaded, wanted, size)
+    if table is not None:
+        return await predict_for_table(service, table, request, wanted, files)
+    return await predict_for_job(service, loaded, wanted, size)
 
 
 def _check_fields(wanted: PredictRequest, *, takes_images_or_texts: bool) -> None:

@@ -7,8 +7,10 @@ says how rows become examples, and `SurveyedTrainer.prepare` creates the job's t
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import Any, NamedTuple
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._training.baseline_files import LoneModel
@@ -24,6 +26,24 @@ from fedjob_protocol.config import ClientConfig
 
 class NotSurveyedError(DataError):
     """A trainer asked for its examples before the survey. It is created again afterwards."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PredictionInputs:
+    """What a request to ``/predict`` asks for: JSON ``inputs``, uploaded ``files``, or held-out ``samples``."""
+
+    inputs: Any
+    files: Sequence[tuple[str, bytes]]
+    samples: int | None
+    start: int
+    id_column: str | None
+
+
+class TrialRound(NamedTuple):
+    """The output of `fedjob try` about a job's algorithm."""
+
+    line: str
+    results: dict[str, Any]
 
 
 class SurveyedTrainer(Trainer, ABC):
@@ -104,7 +124,7 @@ class SurveyedTrainer(Trainer, ABC):
     def snapshot(self) -> object:
         """Return an object that equals that of another trainer only if both have read the same rows."""
 
-    # Evaluations
+    # Evaluations and predictions
 
     @property
     @abstractmethod
@@ -122,3 +142,16 @@ class SurveyedTrainer(Trainer, ABC):
     @abstractmethod
     def fit_alone(self, like: Params, ridge: float) -> LoneModel:
         """For an algorithm that does not train: return its model of this site alone, in the shapes of ``like``."""
+
+    @abstractmethod
+    def predicted(self, params: Params, asked: PredictionInputs) -> dict[str, Any]:
+        """Return the fields of `PredictAnswer`. New inputs are read and prepared as in training."""
+
+    # `fedjob try`
+
+    def begin_trial(self) -> None:
+        """Get ready for a survey that has no other site."""
+
+    @abstractmethod
+    def trial_round(self) -> TrialRound | None:
+        """Return the output about the job's algorithm, or ``None`` to let it take round 1 with this site alone."""

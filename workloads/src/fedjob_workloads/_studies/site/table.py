@@ -225,7 +225,7 @@ class StudyTable(SiteTable):
         settings = self.settings
         wanted = self._wanted_columns(kinds)
         if self._offer:
-            wanted = self._offer.limited(wanted)
+            wanted = wanted.within(self._offer)
         table = read_table(path, settings, wanted.with_roles(settings.group))
         listed_keys = column_keys([*settings.categorical, *settings.numeric])
         for key in sorted(listed_keys - set(table.keys)):

@@ -1,1 +1,4 @@
-"""Programs that look at a site's table once, and then exit."""
+"""Look at tables once, without a job's processes: for `fedjob survey`, `init`, `partition`, `try` and `simulate`.
+
+Start with `local_survey`. The command line runs `rehearsal`, `survey_program` and `texts` as programs.
+"""

@@ -6,7 +6,6 @@ As a program, it reads a `Request` from standard input and prints a `Result`, or
 """
 
 import sys
-from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
@@ -22,22 +21,20 @@ from fedjob_client._training.simulation import run_rounds
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Trainer
-from fedjob_protocol._numerics.sums import added
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
+from fedjob_protocol._tables.summary import Question, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
 from fedjob_workloads._tables.site.trainer import TableTrainer, table_of
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of
-from fedjob_workloads._tables.survey.pooling import next_question, pool
-from fedjob_workloads._tables.survey.totals import pool_totals
 from fedjob_workloads._tables.survey.warnings import copied
 
 MAX_STEPS: Final = 40
@@ -79,40 +76,6 @@ class _ClientLoader:
         else:
             self._shared_loader = self._shared_loader.for_data_of(config)
         return self._shared_loader.load(config)
-
-
-def survey_here(trainers: Mapping[str, TableTrainer]) -> tuple[TableSurvey, Preparation | None]:
-    """Survey the tables of some sites, by name, and prepare their trainers unless there are errors."""
-    sites = _final_answers(trainers)
-    first = next(iter(trainers.values()))
-    survey, preparation = pool(sites, first.model_name)
-    if first.is_totalled and preparation is not None:  # a job would see only the total of the sites' figures
-        schemas, sums = zip(*(trainer.figures() for trainer in trainers.values()), strict=True)
-        totals, preparation = pool_totals(schemas[0], defaultdict(int, added(sums)), first.model_name)
-        survey = survey.model_copy(update={"errors": totals.errors})
-    if preparation is None:
-        return survey, None
-    for trainer in trainers.values():
-        trainer.prepare(preparation)
-        assert trainer.dataset is not None
-        trainer.dataset.test  # noqa: B018 - reports errors in the held-out rows
-    sources = {name: trainer.table_source for name, trainer in trainers.items()}
-    survey = first.workload_part.compare_sites(sources, survey, preparation)
-    return survey, None if survey.errors else preparation
-
-
-def _final_answers(trainers: Mapping[str, TableTrainer]) -> list[SurveyedSite]:
-    """Ask the sites until their answers leave the question unchanged."""
-    question = Question()
-    while True:
-        sites = [
-            SurveyedSite(client=client, name=name, summary=trainer.summary(question))
-            for client, (name, trainer) in enumerate(trainers.items())
-        ]
-        following = next_question(sites)
-        if following == question:
-            return sites
-        question = following
 
 
 def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, strategy: Newton) -> Fit:

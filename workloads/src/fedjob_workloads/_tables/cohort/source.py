@@ -116,7 +116,7 @@ class SourceTable:
             dates=keys or frozenset(),
             groups=keys or frozenset(),
         )
-        return self._offer.limited(wanted).with_roles(settings.group, settings.split)
+        return wanted.within(self._offer).with_roles(settings.group, settings.split)
 
     def _check_unchanged(self, rows: int) -> None:
         if rows != self.whole.rows or file_version(self._file) != self._version:

@@ -115,7 +115,7 @@ def _wanted(settings: CsvParameters, guard: CsvGuard | None) -> Wanted:
         named.append(settings.user)
     may_have_unused_columns = settings.features is not None and settings.label is not None
     wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=may_have_unused_columns)
-    wanted = guard.offer.limited(wanted) if guard else wanted
+    wanted = wanted.within(guard.offer) if guard else wanted
     return wanted.with_roles(settings.group)
 
 

@@ -143,7 +143,7 @@ class Records:
         form = self._settings
         if form.header is None and form.columns is None and (delimiter := _delimiter_of_names(source, names)):
             form = form.model_copy(update={"header": 1, "delimiter": form.delimiter or delimiter})
-        return read_grid(source, form, self._offer.limited(wanted) if self._offer else wanted, self._notes)
+        return read_grid(source, form, wanted.within(self._offer) if self._offer else wanted, self._notes)
 
     @property
     def rows(self) -> int:
@@ -207,7 +207,7 @@ class Records:
         """Return the table without its content, and the label as a table would have it."""
         only = frozenset([] if label is None else [label])
         wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
-        wanted = self._offer.limited(wanted) if self._offer else wanted
+        wanted = wanted.within(self._offer) if self._offer else wanted
         grid = self._grid_with(label)
         with self._errors_without_cells():
             table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])

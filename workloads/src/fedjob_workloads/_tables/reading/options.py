@@ -11,7 +11,7 @@ is a way of reading: any columns of which only equality matters, such as ``ward`
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import Field
 from pydantic.alias_generators import to_snake
@@ -20,6 +20,9 @@ from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
 from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.wire import Message
+
+if TYPE_CHECKING:
+    from fedjob_client._datasets.offer import Offer, StrictTerms
 
 
 class FileFormat(Message):
@@ -120,6 +123,36 @@ class Wanted:
             return self
         expected = self.expected if key.isdecimal() else self.expected | {key}
         return replace(self, user=key, expected=expected, groups=self.groups | {key}, ignored=self.ignored - {key})
+
+    def within(self, offer: "Offer") -> "Wanted":
+        """Return hints by which a job can neither make a row the header, nor use an identifier."""
+        wanted = replace(
+            self,
+            expected=self.expected & offer.columns,  # only the site's names help to find the header
+            released=offer.released,
+            last_epoch=offer.last_epoch,
+        )
+        return wanted.within_terms(offer.strict)
+
+    def within_terms(self, terms: "StrictTerms") -> "Wanted":
+        """Return hints by which only the offered columns exist for the job."""
+        if terms.offered is None:
+            return self
+        offered_keys = frozenset(terms.offered)
+        header_names = {key for key in offered_keys if not key.isdecimal()}  # a number is a column's position
+        readable = offered_keys if self.only is None else self.only & offered_keys
+        # Ignoring a column that `recode` renames is an error, which would confirm a guess at its name in the file.
+        ignorable = offered_keys | terms.withheld
+        offered_as_categories = terms.categorical - self.numeric
+        return replace(
+            self,
+            expected=self.expected | header_names,
+            ignored=self.ignored & ignorable,
+            only=readable,
+            categorical=self.categorical | offered_as_categories,
+            groups=self.groups & offered_keys,
+            offered=terms.offered,
+        )
 
     def knows(self, key: str) -> bool:
         """Return whether a column exists for the job."""

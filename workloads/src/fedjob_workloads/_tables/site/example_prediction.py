@@ -15,25 +15,29 @@ from urllib.parse import unquote
 import numpy as np
 
 from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
-from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._training.surveyed import PredictionInputs, SurveyedTrainer
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._tables.keys import name_key, value_key
-from fedjob_protocol.config import Role
-from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_protocol._tables.summary import IMAGES
 
 _TEXT_FORMS: Final = 'a text, {"text": …}, {"prompt": …} or {"messages": [{"role": "user", "content": …}]}'
 _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxCharacters")
 """The parameters that hold for new texts. The others describe how a site saved its file."""
 
 
-def prepare_server(loaded: Loaded) -> None:
-    """Load a model server's pretrained weights before it is ready: a download would outlast the first request."""
-    if loaded.config.role is not Role.SERVER or loaded.model is None or loaded.model.preparation is None:
-        return
-    if loaded.examples is not None:
-        loaded.examples.prepare(loaded.model.preparation)
+def answer_for_examples(trainer: SurveyedTrainer, params: Params, asked: PredictionInputs) -> dict[str, Any]:
+    """Return the fields of the answer to a request."""
+    if asked.samples is not None:
+        return predict_samples(trainer, params, asked.start, asked.samples)
+    assert trainer.preparation is not None
+    design = trainer.preparation.design
+    parameters = trainer.config.data.parameters
+    if design.data_set == IMAGES:  # the job itself may call its data by a name from the sites' policies
+        return predict_examples(trainer, params, pictures_of(asked.files, parameters, design.window))
+    texts = [text for name, content in asked.files for text in texts_in(name, content, parameters)]
+    return predict_examples(trainer, params, texts or texts_of(asked.inputs, parameters))
 
 
 def pictures_of(
@@ -109,7 +113,7 @@ def as_entry(text: Any) -> Any:
     return {"prompt": text.prompt} if isinstance(text, PromptAnswer) else text
 
 
-def predict_examples(trainer: TableTrainer, params: Params, inputs: Any) -> dict[str, Any]:
+def predict_examples(trainer: SurveyedTrainer, params: Params, inputs: Any) -> dict[str, Any]:
     """Return the fields of the answer: classes by name with their probabilities, or continuations."""
     outputs = np.asarray(trainer.predict(params, inputs))
     are_texts = outputs.dtype.kind in "OU"
@@ -131,7 +135,7 @@ def _with_classes(outputs: Array, classes: Sequence[str]) -> dict[str, Any]:
     return {"outputs": outputs.tolist()}
 
 
-def predict_samples(trainer: TableTrainer, params: Params, start: int, count: int) -> dict[str, Any]:
+def predict_samples(trainer: SurveyedTrainer, params: Params, start: int, count: int) -> dict[str, Any]:
     """Return the fields of the answer for some held-out examples, with their labels or their texts."""
     assert trainer.dataset is not None
     try:
@@ -167,7 +171,7 @@ def _prompt_and_continuation(text: Any) -> tuple[Any, str]:
     return text[:last], text[last]["content"]
 
 
-def class_names(trainer: TableTrainer) -> list[str]:
+def class_names(trainer: SurveyedTrainer) -> list[str]:
     """Return the classes in the order of the model's outputs, as the sites spell them."""
     assert trainer.preparation is not None
     listed = trainer.config.data.parameters.get("classes")

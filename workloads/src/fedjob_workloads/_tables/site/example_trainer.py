@@ -7,15 +7,17 @@ a model lists the classes in its preparation.
 
 from collections.abc import Callable
 from functools import cached_property
+from typing import Any
 
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
+from fedjob_client._training.surveyed import PredictionInputs
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
-from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_client.trainer import ClientContext, Params, Trainer
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._privacy.settings import DeclaredColumn, PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -23,6 +25,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Question
 from fedjob_protocol.config import ClientConfig, Role
+from fedjob_workloads._tables.site.example_prediction import answer_for_examples
 from fedjob_workloads._tables.site.example_table import ExampleRows, ExampleTable
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
@@ -54,6 +57,7 @@ class ExampleTrainer(TableTrainer):
         """The client's examples. They are listed on first use, since most model servers have none."""
         return self.table_source.site
 
+    @override
     def begin_trial(self) -> None:
         """Answer the survey of `fedjob try` from all examples, and name rare classes too.
 
@@ -85,6 +89,10 @@ class ExampleTrainer(TableTrainer):
         if has_noise and not self.site.holds_out:
             raise RefusedError("privacy.differential: metrics of the training examples have no noise; hold some out")
         super().check_evaluated_rows()
+
+    @override
+    def predicted(self, params: Params, asked: PredictionInputs) -> dict[str, Any]:
+        return answer_for_examples(self, params, asked)
 
 
 class _ExampleSource(TableSource):

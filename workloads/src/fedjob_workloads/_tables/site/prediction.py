@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._training.surveyed import PredictionInputs, SurveyedTrainer
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import shortened
@@ -21,11 +22,20 @@ from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table, table_of
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.preprocessing import inputs, substitutions, wanted_by
-from fedjob_workloads._tables.site.trainer import TableTrainer
 
 _BLOCK_CELLS: Final = 1 << 21
 """The most input values that are built at a time. A category with many levels makes the matrix very wide."""
 _CELL_REMEDY: Final = "correct the cell, or leave it empty if the value is unknown"
+
+
+def answer_for_rows(trainer: SurveyedTrainer, params: Params, asked: PredictionInputs) -> dict[str, Any]:
+    """Return the fields of the answer to a request."""
+    if asked.samples is not None:
+        return predict_held_out(trainer, params, asked.samples)
+    assert trainer.preparation is not None
+    parameters = trainer.config.data.parameters
+    rows = read_rows(asked.inputs, dict(asked.files), parameters, trainer.preparation, asked.id_column)
+    return predict_rows(trainer, params, rows)
 
 
 def read_rows(
@@ -107,7 +117,7 @@ def _names(settings: FileFormat, preparation: Preparation, width: int) -> tuple[
     return tuple(name for name in names if name_key(name) not in outcome)
 
 
-def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[str, Any]:
+def predict_rows(trainer: SurveyedTrainer, params: Params, table: Table) -> dict[str, Any]:
     """Return the fields of the response for some rows, with notes on the cells that were replaced."""
     preparation = trainer.preparation
     assert preparation is not None
@@ -128,7 +138,7 @@ def predict_rows(trainer: TableTrainer, params: Params, table: Table) -> dict[st
     return response
 
 
-def predict_held_out(trainer: TableTrainer, params: Params, count: int) -> dict[str, Any]:
+def predict_held_out(trainer: SurveyedTrainer, params: Params, count: int) -> dict[str, Any]:
     """Return the fields of the response for the first held-out rows, with their labels unless these are times."""
     preparation = trainer.preparation
     assert preparation is not None

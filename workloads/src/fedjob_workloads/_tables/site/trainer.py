@@ -26,7 +26,7 @@ from fedjob_client._datasets.offer import until_epoch
 from fedjob_client._gpu import cuda_available
 from fedjob_client._policy.records import record_demand
 from fedjob_client._training.baseline_files import LoneModel
-from fedjob_client._training.surveyed import SurveyedTrainer
+from fedjob_client._training.surveyed import PredictionInputs, SurveyedTrainer, TrialRound
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_client.trainer import Array, ClientContext, EvalConfig, Metrics, Params, TrainConfig, Trainer, Update
@@ -43,6 +43,7 @@ from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.declared import blank_summary, manifest_summary, summary_figures
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.prediction import answer_for_rows
 from fedjob_workloads._tables.site.preprocessing import continued
 from fedjob_workloads._tables.site.rare_counts import with_rare_counts
 from fedjob_workloads._tables.site.record_privacy import check_listed
@@ -367,6 +368,14 @@ class TableTrainer(SurveyedTrainer):
     def predict(self, params: Params, inputs: Array) -> Array:
         """Predict for prepared rows."""
         return self.prepared.predict(params, inputs)
+
+    @override
+    def predicted(self, params: Params, asked: PredictionInputs) -> dict[str, Any]:
+        return answer_for_rows(self, params, asked)
+
+    @override
+    def trial_round(self) -> TrialRound | None:
+        return self.workload_part.trial_round(self.config, self.site)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
-from typing import Any, ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple
 
 from fedjob_client._lifecycle.workload import WorkloadTrainer
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._training.surveyed import TrialRound
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ArchitectureError
 from fedjob_client.trainer import Trainer
@@ -39,13 +40,6 @@ class Rehearsal(NamedTuple):
     """The encoding of rows; ``None`` if the job would fail."""
     census: WorkloadResult | None = None
     """The numbers of rows that the job would use and leave out."""
-
-
-class TrialRound(NamedTuple):
-    """The output of `fedjob try` about a job's algorithm."""
-
-    line: str
-    results: dict[str, Any]
 
 
 class NamedAnalysis(NamedTuple):

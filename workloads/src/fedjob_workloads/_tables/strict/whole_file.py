@@ -101,7 +101,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
     # Ask for no column yet, so that one which cannot be read is no error.
     wanted = Wanted(expected=header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
-    wanted = offer.strict.limited(wanted).with_roles(group)
+    wanted = wanted.within_terms(offer.strict).with_roles(group)
     patients = None
     with naming(str(data.path)):  # puts the path before the message of an error
         grid = read_grid(untyped_twin(path_of(data)), form, wanted, notes=[])

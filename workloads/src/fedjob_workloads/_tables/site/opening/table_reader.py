@@ -128,7 +128,7 @@ class TableReader:
             refuses_lookalikes=self.kinds.refuses_lookalikes,
         )
         if self.offer:
-            wanted = self.offer.limited(wanted)
+            wanted = wanted.within(self.offer)
         return _read_with_users(self.path, settings, wanted.with_roles(settings.group, settings.split))
 
     def _without_model(self, design: Design) -> Design:
@@ -155,7 +155,7 @@ def read_test_table(path: Path, main_table: Table, settings: TableParameters, of
     wanted = Wanted(expected=expected, only=keys, numeric=numeric, categorical=categorical)
     if offer is not None:
         # These columns have passed the check for identifiers in the main file, so ``released=None`` turns it off.
-        wanted = replace(offer.limited(wanted), released=None)
+        wanted = replace(wanted.within(offer), released=None)
     return _read_with_users(path, settings, wanted.with_roles(settings.group))
 
 
