@@ -16,7 +16,7 @@ from fedjob import ClusterError
 from fedjob._cluster.client import Cluster
 from fedjob_operator._adapters.kube import client
 from fedjob_operator._adapters.kube.documents import PODS
-from fedjob_operator._adapters.kube.errors import ApiError
+from fedjob_protocol._kubernetes.errors import ApiError
 from tests.support.cluster.apiserver import ASSETS_VARIABLE
 from tests.support.logins import LOOPBACK, UNEXEMPT, Certificate, encoded, id_token, isolated_logins
 

@@ -15,8 +15,8 @@ from fedjob_protocol._runtime.user import user_variables
 os.environ.update(user_variables(os.environ))
 
 try:
-    from fedjob_operator._adapters.kube.errors import LoginError
     from fedjob_operator._service import KeyUnusableError, OperatorSettings, serve
+    from fedjob_protocol._kubernetes.errors import LoginError
 except ModuleNotFoundError as missing:
     sys.exit(
         f"fedjob-operator needs the extra [kubernetes], and found no module {missing.name}: "

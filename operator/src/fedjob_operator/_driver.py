@@ -46,7 +46,6 @@ from fedjob_operator._adapters.kube.documents import (
     uid_of,
     version_of,
 )
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError, ApiUnavailableError
 from fedjob_operator._adapters.kube.federations import HUB_PODS, Federations
 from fedjob_operator._adapters.kube.hold_ups import HoldUps
 from fedjob_operator._adapters.kube.log_saver import LogSaver
@@ -64,6 +63,7 @@ from fedjob_operator._core.state.observed import PodView
 from fedjob_operator._ports import CallError, Programs
 from fedjob_operator._reconcile import OnChange, Reconciler
 from fedjob_protocol._codes.errors import FedJobError, backoff_seconds
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError, ApiUnavailableError
 from fedjob_protocol._runtime.concurrency import cancel_all, wait_while
 from fedjob_protocol._runtime.process import task_fields
 

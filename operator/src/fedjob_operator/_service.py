@@ -33,7 +33,6 @@ from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
 from fedjob_operator._adapters.kube.crds import CrdGuard
 from fedjob_operator._adapters.kube.documents import SECRETS, text
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.events import EventWriter
 from fedjob_operator._adapters.kube.federations import Federations
 from fedjob_operator._adapters.kube.hub_keeper import HubKeeper
@@ -54,6 +53,7 @@ from fedjob_operator._ports import Programs
 from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.routes import METRICS_PORT
 from fedjob_protocol._http.metrics import serve_metrics
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.tls import PodTls
 from fedjob_protocol._runtime.concurrency import background

@@ -13,10 +13,10 @@ from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._adapters.kube import client as kube
 from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.documents import PODS
-from fedjob_operator._adapters.kube.errors import ApiError
 from fedjob_operator._core.state.actions import ReadState
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes.errors import ApiError
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.builders import callee
 from tests.support.waiting import WAIT_SECONDS

@@ -12,8 +12,8 @@ from aiohttp import web
 from fedjob_operator._adapters.kube import client as clients
 from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.documents import JOBS, LEASES, PODS, SERVICES
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError, LoginError
 from fedjob_operator._adapters.metrics import REQUESTS
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError, LoginError
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 from tests.support import virtual_time
 from tests.support.waiting import WAIT_SECONDS

@@ -20,7 +20,6 @@ from kubernetes.aio.client.configuration import Configuration
 from fedjob_operator import _service as service
 from fedjob_operator._adapters.kube.client import KubeClient, Login
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.types import Document, entries
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator._core.state.observed import PodRole
@@ -28,6 +27,7 @@ from fedjob_operator._driver import Supervisor
 from fedjob_operator._service import OperatorSettings
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundSpec
 from tests.support.builders import JobBuilder

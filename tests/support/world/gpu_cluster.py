@@ -3,10 +3,10 @@
 from random import Random
 
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, Kind, meta, name_of, uid_of
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import Document
 from fedjob_operator._core.state.gpus import gpus_of
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 from tests.support.builders import JobBuilder
 from tests.support.memory_network import MemoryLoop
 from tests.support.virtual_time import now

@@ -15,10 +15,10 @@ import urllib3
 
 from fedjob._errors import ClusterError
 from fedjob._observer import observer
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.authenticator import Authenticator
 from fedjob_operator._adapters.kube.login.kubeconfig import SERVICE_ACCOUNT, find_profile
 from fedjob_operator._adapters.kube.login.pools import open_pool
+from fedjob_protocol._kubernetes.errors import LoginError
 
 MAX_CONNECTIONS: Final = 256
 """Size of the connection pool. ``fedjob logs --follow`` holds one connection for each container."""

@@ -19,9 +19,9 @@ from fedjob._cluster.client import Cluster
 from fedjob_operator import _service as service
 from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
 from fedjob_operator._adapters.kube.documents import PODS
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.proxies import proxy_for
 from fedjob_operator._api.types import dump
+from fedjob_protocol._kubernetes.errors import LoginError
 from fedjob_protocol._runtime.process import utc_now
 from tests.support.builders import a_job
 from tests.support.logins import LOOPBACK, id_token, isolated_logins

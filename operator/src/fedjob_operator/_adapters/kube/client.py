@@ -24,13 +24,13 @@ from typing_extensions import override
 
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.documents import JobKey, Kind, meta, name_of, text
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError, LoginError
 from fedjob_operator._adapters.kube.login.authenticator import Authenticator
 from fedjob_operator._adapters.kube.login.kubeconfig import HOST_VARIABLE, find_profile, service_account
 from fedjob_operator._adapters.kube.login.sessions import authenticated_session, valid_ticket
 from fedjob_operator._adapters.kube.nesting import MAX_DEPTH, cut
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._core.state.observed import MAX_MESSAGE
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError, LoginError
 
 IN_CLUSTER_VARIABLE: Final = HOST_VARIABLE
 _TOKEN: Final = "BearerToken"  # noqa: S105 - the setting's name

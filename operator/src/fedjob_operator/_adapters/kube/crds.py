@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator._api.outdated_crds import OPENAPI_PATH, UPDATE_CRDS, crd_problem
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError
 
 log = logging.getLogger(__name__)
 RETRY_SECONDS: Final = 5.0

@@ -14,7 +14,6 @@ from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import DISRUPTION_BUDGETS, EVENTS, JobKey, job_of, meta, name_of, uid_of
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.events import Change, event
 from fedjob_operator._adapters.kube.volumes import is_leftover
 from fedjob_operator._api.settings import JobSettings
@@ -26,6 +25,7 @@ from fedjob_operator._build.names import MANAGER, SERVER_ROLE
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.observed import PodRole
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol._runtime.concurrency import wait_while
 
 log = logging.getLogger(__name__)

@@ -16,7 +16,6 @@ from typing import Final
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import EVENTS
-from fedjob_operator._adapters.kube.errors import ApiError
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import ConditionType, Document, Phase
@@ -26,6 +25,7 @@ from fedjob_operator._core.lifecycle.spec_record import EDIT_IGNORED, SCHEDULE_C
 from fedjob_operator._core.scheduling.disruptions import stop_message
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import HEALTHY, UNREADY, Reason
+from fedjob_protocol._kubernetes.errors import ApiError
 
 log = logging.getLogger(__name__)
 

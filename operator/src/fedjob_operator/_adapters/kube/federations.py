@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from fedjob_operator._adapters.kube.documents import JobKey, label, meta, name_of, text, uid_of
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.hub_keeper import HubKeeper
 from fedjob_operator._api.federation_resource import FEDERATION_LABEL
 from fedjob_operator._api.types import Document
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER
 from fedjob_protocol._codes.errors import backoff_seconds
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol._runtime.concurrency import background, cancel_all, wait_while
 
 log = logging.getLogger(__name__)

@@ -25,7 +25,6 @@ from fedjob_operator._adapters.kube.documents import (
     time,
     uid_of,
 )
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import EPOCH, HeldUp, one_line
 from fedjob_operator._adapters.kube.stops import stop_from_events
@@ -33,6 +32,7 @@ from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._core.state.client_state import STATE_VOLUME
 from fedjob_operator._core.state.observed import Cause
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 log = logging.getLogger(__name__)
 

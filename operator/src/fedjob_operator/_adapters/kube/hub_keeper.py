@@ -31,7 +31,6 @@ from fedjob_operator._adapters.kube.documents import (
     uid_of,
     version_of,
 )
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._adapters.kube.hold_ups import PATIENCE, PAUSE_SECONDS, explain
 from fedjob_operator._adapters.kube.hubs import Hubs, is_owned
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
@@ -64,6 +63,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import FederationView, HubAccess, Members
 from fedjob_protocol._federation.jobs import JobState
 from fedjob_protocol._federation.routes import FEDERATION_PATH, JOB_PATH, SITES_PATH
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 
 log = logging.getLogger(__name__)
 LOOK_SECONDS: Final = 5.0

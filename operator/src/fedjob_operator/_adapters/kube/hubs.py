@@ -14,7 +14,6 @@ from pydantic import ValidationError
 from fedjob_operator._adapters.hub import HttpHub
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import CONFIG_MAPS, FEDERATIONS, PODS, meta, name_of, text
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.pod_view import hub_view
 from fedjob_operator._adapters.kube.pods import KubePods, through_api_server
 from fedjob_operator._api.federation_resource import Federation
@@ -25,6 +24,7 @@ from fedjob_operator._ports import CallError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.admin_api import HubAccess
 from fedjob_protocol._federation.routes import ADMIN_PORT
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._user_code.archive import digest_of
 from fedjob_protocol._user_code.settings import ARCHIVE_KEY

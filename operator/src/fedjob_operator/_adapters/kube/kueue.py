@@ -12,7 +12,6 @@ from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import PODS, label, meta
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -24,6 +23,7 @@ from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.clients import groups_of, needs_evaluator
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 LOWEST_LIMIT: Final = 8
 """A job with at most so many shapes needs no check."""

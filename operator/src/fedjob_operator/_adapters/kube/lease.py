@@ -16,8 +16,8 @@ from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import LEASES, integer, text, version_of
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._api.types import Document, as_object
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 log = logging.getLogger(__name__)
 

@@ -8,9 +8,9 @@ from functools import lru_cache
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import LIMIT_RANGES
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._build.limit_ranges import within
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 
 log = logging.getLogger(__name__)
 

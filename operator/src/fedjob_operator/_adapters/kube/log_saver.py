@@ -19,7 +19,6 @@ from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import SECRETS
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.pod_logs import LogRefusedError, logged_container
 from fedjob_operator._adapters.kube.pod_view import one_line, pod_uid
 from fedjob_operator._api.saved_logs import PROGRAMS_PER_SECRET, SECRET_TYPE, SavedLog, newest, packed, unpacked
@@ -31,6 +30,7 @@ from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodLog, PodPhase, PodRole, PodView
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 log = logging.getLogger(__name__)
 

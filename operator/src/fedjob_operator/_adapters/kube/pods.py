@@ -31,7 +31,6 @@ from fedjob_operator._adapters.kube.documents import (
     name_of,
     uid_of,
 )
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.kueue import shape_problem
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_cache import PodCache
@@ -72,6 +71,7 @@ from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodCheck, PodRole, PodView
 from fedjob_operator._ports import CallError, NameInUseError
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 WATCHED: Final = f"{MANAGED_BY_LABEL}={MANAGER},{JOB_UID_LABEL}"
 """Label selector for the pods of all jobs."""

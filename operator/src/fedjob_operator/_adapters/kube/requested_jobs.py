@@ -14,7 +14,6 @@ from pydantic import ValidationError
 
 from fedjob_operator._adapters.hub import call_peer, parse_view
 from fedjob_operator._adapters.kube.documents import JOBS, name_of, uid_of
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.hubs import Hubs
 from fedjob_operator._api.types import ConditionType, Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -27,6 +26,7 @@ from fedjob_protocol._federation.admin_api import HubAccess
 from fedjob_protocol._federation.project_api import QueuedRequest, RequestFailure, RequestQueue
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.routes import QUEUE_PATH, REQUEST_FAILURE_PATH
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 
 log = logging.getLogger(__name__)
 POLL_SECONDS: Final = 10

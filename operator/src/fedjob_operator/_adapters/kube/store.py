@@ -18,7 +18,6 @@ from pydantic import ValidationError
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import JOBS, JobKey, integer, meta, time, uid_of, version_of
-from fedjob_operator._adapters.kube.errors import ApiError, ApiRefusedError
 from fedjob_operator._adapters.kube.nesting import is_nested
 from fedjob_operator._adapters.kube.volumes import Volumes
 from fedjob_operator._api.accepted_spec import spec_in_effect, spec_record
@@ -39,6 +38,7 @@ from fedjob_operator._ports import (
     UnreadableRestingJobError,
 )
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import aggregator_key, credential, model_holder
 

@@ -15,10 +15,10 @@ from typing import Final, Protocol
 
 from fedjob_operator._adapters.kube.client import PAGE, KubeClient
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, JobKey, job_of, uid_of, version_of
-from fedjob_operator._adapters.kube.errors import ApiError
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pods import WATCHED
 from fedjob_operator._adapters.kube.store import KubeJobStore
+from fedjob_protocol._kubernetes.errors import ApiError
 
 log = logging.getLogger(__name__)
 SWEEP_SECONDS: Final = 60.0

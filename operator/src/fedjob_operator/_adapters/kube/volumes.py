@@ -23,7 +23,6 @@ from fedjob_operator._adapters.kube.documents import (
     name_of,
     uid_of,
 )
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status_models import KeptVolume, Recovery
@@ -47,6 +46,7 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.errors import FedJobError, shortened
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 
 log = logging.getLogger(__name__)
 RESTORED_LABEL: Final = "velero.io/restore-name"

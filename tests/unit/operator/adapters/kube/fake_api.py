@@ -4,8 +4,8 @@ import copy
 from collections import Counter
 
 from fedjob_operator._adapters.kube.documents import Kind, label, meta, name_of, uid_of
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator._adapters.metrics import COUNTERS
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError
 
 
 def absent(what="it"):

@@ -3,8 +3,8 @@
 import pytest
 
 from fedjob_operator import __main__ as command
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._service import own_namespace
+from fedjob_protocol._kubernetes.errors import LoginError
 
 
 @pytest.fixture

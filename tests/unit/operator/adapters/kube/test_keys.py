@@ -8,8 +8,8 @@ import hmac
 import pytest
 
 from fedjob_operator._adapters.kube.documents import SECRETS
-from fedjob_operator._adapters.kube.errors import ApiUnavailableError
 from fedjob_operator._service import KEY_BYTES, KeyUnusableError, job_key, operator_key
+from fedjob_protocol._kubernetes.errors import ApiUnavailableError
 from tests.unit.operator.adapters.kube.fake_api import FakeApi, unavailable
 
 KEY, OTHER = b"k" * KEY_BYTES, b"o" * KEY_BYTES

@@ -2,9 +2,9 @@
 
 import pytest
 
-from fedjob_operator._adapters.kube.errors import ApiRefusedError, ApiUnavailableError
 from fedjob_operator._adapters.kube.kueue import FAST_ANNOTATION, SHAPE_ANNOTATION, shape_problem
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError
 from tests.unit.operator.adapters.kube.fake_api import FakeApi, absent
 from tests.unit.operator.build.test_pods import SETTINGS
 from tests.unit.operator.build.test_queues import queued

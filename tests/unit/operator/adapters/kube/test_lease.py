@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 import pytest
 
 from fedjob_operator._adapters.kube.documents import LEASES
-from fedjob_operator._adapters.kube.errors import ApiRefusedError
 from fedjob_operator._adapters.kube.lease import (
     DURATION_SECONDS,
     GIVE_UP_SECONDS,
@@ -15,6 +14,7 @@ from fedjob_operator._adapters.kube.lease import (
     WAIT_SECONDS,
     LeaseKeeper,
 )
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 from tests.support.virtual_time import now, settle
 from tests.unit.operator.adapters.kube.fake_api import FakeApi, conflict, unavailable
 from tests.unit.operator.virtual import in_virtual_time

@@ -3,7 +3,6 @@
 import pytest
 
 from fedjob_operator._adapters.kube.documents import CLAIMS, DEPLOYMENTS, PODS, SECRETS, SERVICES, JobKey, uid_of
-from fedjob_operator._adapters.kube.errors import ApiUnavailableError
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pods import KubePods
 from fedjob_operator._api.settings import JobSettings, NetworkSettings
@@ -13,6 +12,7 @@ from fedjob_operator._core.state.actions import CreatePod, DeletePod
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_operator._ports import CallError
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._kubernetes.errors import ApiUnavailableError
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import aggregator_key, credential
 from tests.support.builders import JobBuilder, chain_digest

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from threading import Lock
 from urllib.parse import SplitResult, urlsplit
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.credentials import (
     Credentials,
     check_conflicts,
@@ -21,6 +20,7 @@ from fedjob_operator._adapters.kube.login.credentials import (
 )
 from fedjob_operator._adapters.kube.login.kubeconfig import Profile, find_profile
 from fedjob_operator._adapters.kube.login.proxies import is_loopback, proxy_for
+from fedjob_protocol._kubernetes.errors import LoginError
 from fedjob_protocol._runtime.process import utc_now
 
 

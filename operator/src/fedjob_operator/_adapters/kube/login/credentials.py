@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.kubeconfig import Profile
 from fedjob_operator._adapters.kube.login.oidc import provided_token
 from fedjob_operator._adapters.kube.login.plugin import run_plugin
 from fedjob_operator._adapters.kube.login.proxies import basic
 from fedjob_operator._adapters.kube.login.schema import UserEntry
 from fedjob_operator._adapters.kube.login.tls import TlsSettings
+from fedjob_protocol._kubernetes.errors import LoginError
 from fedjob_protocol._runtime.process import utc_now
 
 REREAD_SECONDS: Final = 60

@@ -14,8 +14,8 @@ from typing import Any, Final
 
 import yaml
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.schema import ClusterEntry, Kubeconfig, NamedEntry, UserEntry
+from fedjob_protocol._kubernetes.errors import LoginError
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 HOST_VARIABLE: Final = "KUBERNETES_SERVICE_HOST"

@@ -18,12 +18,12 @@ from urllib.parse import quote_plus
 import urllib3
 import yaml
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.kubeconfig import Profile, read_document
 from fedjob_operator._adapters.kube.login.pools import open_pool
 from fedjob_operator._adapters.kube.login.proxies import basic, proxy_for
 from fedjob_operator._adapters.kube.login.schema import Provider
 from fedjob_operator._adapters.kube.login.tls import TlsSettings
+from fedjob_protocol._kubernetes.errors import LoginError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._storage.durable import replacing
 

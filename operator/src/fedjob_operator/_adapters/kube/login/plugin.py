@@ -19,9 +19,9 @@ from typing import Any, Final, Literal
 
 from pydantic import AwareDatetime, Field
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.kubeconfig import Profile, read_document
 from fedjob_operator._adapters.kube.login.schema import CamelSection, ClusterEntry, Plugin
+from fedjob_protocol._kubernetes.errors import LoginError
 
 GROUP: Final = "client.authentication.k8s.io"
 PLUGIN_SECONDS: Final = 900

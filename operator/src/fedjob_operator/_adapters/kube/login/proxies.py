@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from fedjob_operator._adapters.kube.errors import LoginError
+from fedjob_protocol._kubernetes.errors import LoginError
 
 PORTS: Final = {"http": 80, "https": 443, "socks5": 1080, "socks5h": 1080}
 

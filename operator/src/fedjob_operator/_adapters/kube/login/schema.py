@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import AfterValidator, Base64Bytes, BaseModel, ConfigDict, Field, ValidationError, model_validator
 from pydantic.alias_generators import to_camel
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._api.problems import path_of
+from fedjob_protocol._kubernetes.errors import LoginError
 
 File = Annotated[Path, AfterValidator(lambda path, info: info.context.parent / path)]
 """A path that is relative to the kubeconfig which names it. `Section.parse` passes that file as ``info.context``."""

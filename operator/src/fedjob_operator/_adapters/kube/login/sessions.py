@@ -11,8 +11,8 @@ import aiohttp
 import aiohttp_socks
 from yarl import URL
 
-from fedjob_operator._adapters.kube.errors import LoginError
 from fedjob_operator._adapters.kube.login.authenticator import Authenticator, Ticket
+from fedjob_protocol._kubernetes.errors import LoginError
 
 
 async def valid_ticket(authenticator: Authenticator) -> Ticket:

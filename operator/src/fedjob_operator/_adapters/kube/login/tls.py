@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_operator._adapters.kube.errors import LoginError
+from fedjob_protocol._kubernetes.errors import LoginError
 
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----")
 
