@@ -178,12 +178,12 @@ def test_a_running_program_notices_new_keys(flat):
 @pytest.mark.parametrize(
     ("name", "failure", "words"),
     [
-        ("typo", "StoreMisconfigured", "does not exist"),
-        ("orphan", "StoreMisconfigured", "is incomplete or wrong"),
-        ("failing", "AccessDenied", "credential_process"),
-        ("forbidden", "AccessDenied", "is denied its role"),
-        ("busy", "StoreUnreachable", "try again"),
-        ("signed-out", "AccessDenied", "aws sso login --profile signed-out"),
+        ("typo", "StoreMisconfigured", "ProfileNotFound"),
+        ("orphan", "StoreMisconfigured", "InvalidConfigError"),
+        ("failing", "AccessDenied", "CredentialRetrievalError"),
+        ("forbidden", "AccessDenied", "ClientError"),
+        ("busy", "StoreUnreachable", "ClientError"),
+        ("signed-out", "AccessDenied", "get-caller-identity --profile signed-out"),
         ("after-mfa", "AccessDenied", "aws configure export-credentials"),
     ],
 )
@@ -200,16 +200,16 @@ def test_a_failed_renewal_logs_nothing_that_the_process_wrote(flat, monkeypatch,
     ending = json.dumps({"Version": 1, **issued("ending"), "Expiration": in_hours(0.01)})
     failing = f"raise SystemExit({SECRET!r})"
     Path("vault.py").write_text(f"print({ending!r}); open('vault.py', 'w').write({failing!r})")
-    with pytest.raises(ObjectError, match="credential_process"):
+    with pytest.raises(ObjectError, match="CredentialRetrievalError"):
         signer(flat)
     assert SECRET not in caplog.text
 
 
-def test_without_botocore_a_named_profile_is_refused(flat, monkeypatch):
-    monkeypatch.setitem(sys.modules, "botocore", None)
+def test_without_boto3_a_named_profile_is_refused(flat, monkeypatch):
+    monkeypatch.setitem(sys.modules, "boto3", None)
     assert signer(flat)[0] == "machine"
     monkeypatch.setenv("AWS_PROFILE", "keys")
-    with pytest.raises(ObjectError, match="pip install botocore"):
+    with pytest.raises(ObjectError, match="pip install boto3"):
         signer(flat)
 
 

@@ -3,7 +3,8 @@
 The commands that change a site's policy call `rewritten`. It finds the positions of the changed keys in PyYAML's tree
 of nodes, and replaces only those parts. In YAML, a *block* has indented lines, and *flow* style is ``{a: [1, 2]}``.
 
-ruamel.yaml would format the whole file anew, and reads ``no`` and ``010`` differently from the policy's loader.
+ruamel.yaml does not fit. It puts a new key below the comment of the next section, formats the whole file anew, and
+reads ``no`` and ``010`` differently from the policy's loader.
 """
 
 import re

@@ -5,7 +5,7 @@ import inspect
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
@@ -28,8 +28,6 @@ from fedjob_protocol._codes.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Problem
 
 BODY_SECONDS: Final = 30.0
 """Longest time to receive a JSON body."""
-RECEIVED_KEY: Final = "fedjob.received"
-"""The key that our server adds to a request's ASGI scope once the whole body has arrived."""
 SHOWN_ERRORS: Final = 5
 OPENAPI_PATH: Final = "/openapi.json"
 
@@ -68,9 +66,8 @@ async def read_body(request: Request, limit: int = routes.MAX_JSON_BODY_BYTES) -
     announced = request.headers.get("Content-Length", "")
     if announced.isdigit() and int(announced) > limit:
         raise Refusal(ErrorCode.TOO_LARGE, f"the body has {announced} bytes, the limit is {limit}")
-    has_arrived = RECEIVED_KEY in request.scope  # reading then cannot block, and needs no timer
     with suppress(TimeoutError):
-        async with nullcontext() if has_arrived else asyncio.timeout(BODY_SECONDS):
+        async with asyncio.timeout(BODY_SECONDS):
             while (message := await request.receive())["type"] != "http.disconnect":
                 body += message.get("body", b"")
                 if len(body) > limit:

@@ -12,7 +12,7 @@ import ssl
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, suppress
-from typing import Final, cast
+from typing import Final
 from urllib.parse import urlsplit
 
 import uvicorn
@@ -21,9 +21,7 @@ from starlette.types import ASGIApp
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-from fedjob_protocol._codes.errors import PROBLEM_MEDIA_TYPE, ErrorCode, Refusal, quote
-from fedjob_protocol._codes.routes import PROTOCOL_HEADER, PROTOCOL_VERSION
-from fedjob_protocol._http.application import RECEIVED_KEY
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._http.metrics import serve_metrics
 from fedjob_protocol._http.threaded_server import MAX_HEAD_BYTES
 from fedjob_protocol._runtime import process
@@ -37,44 +35,8 @@ GRACE_SECONDS: Final = 1
 """Time for open requests after SIGTERM."""
 CLOSE_SECONDS: Final = 0.002
 """Time for the event loop to report the connections that it has just accepted or closed."""
-JOINED_BYTES: Final = 64 << 10
-"""Largest body that is copied, to be sent with its head."""
 
 _log = logging.getLogger(__name__)
-
-
-class _JoiningTransport:
-    """Sends the head of a response together with a small body. uvicorn sends each alone, and wakes the peer twice."""
-
-    def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
-        self._transport = transport
-        self._loop = loop
-        self._head: bytes | None = None
-        self._is_begun = False
-        self.is_closing = transport.is_closing
-
-    def write(self, data: bytes) -> None:
-        if not self._is_begun:
-            self._head = data
-            self._is_begun = True
-            self._loop.call_soon(self._flush)  # sends the head alone if no body follows at once, as in a stream
-        elif self._head is not None and len(data) <= JOINED_BYTES:
-            head = self._head
-            self._head = None
-            self._transport.write(head + data)
-        else:
-            self._flush()
-            self._transport.write(data)
-
-    def close(self) -> None:
-        self._flush()
-        self._transport.close()
-
-    def _flush(self) -> None:
-        head = self._head
-        self._head = None
-        if head is not None and not self._transport.is_closing():
-            self._transport.write(head)
 
 
 class BoundedProtocol(HttpToolsProtocol):
@@ -82,8 +44,6 @@ class BoundedProtocol(HttpToolsProtocol):
 
     _timer: asyncio.TimerHandle | None = None
     _head_bytes = 0
-    _needs_timer = False
-    """True if a request has begun and has no timer yet. One that arrives whole in a single read never gets one."""
 
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn
@@ -103,22 +63,14 @@ class BoundedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         self._head_bytes += len(data)
         super().data_received(data)
-        if self._needs_timer:
-            self.watch(REQUEST_SECONDS)
         if self._head_bytes > MAX_HEAD_BYTES and not self.transport.is_closing():
             _log.warning("connection closed: a request's head has more than %d bytes", MAX_HEAD_BYTES)
             self.transport.abort()
 
     @override
     def on_message_begin(self) -> None:
-        self._needs_timer = True
+        self.watch(REQUEST_SECONDS)
         super().on_message_begin()
-
-    @override
-    def on_headers_complete(self) -> None:
-        super().on_headers_complete()
-        # `cycle` is uvicorn's current request and response. It uses only the methods that the wrapper has.
-        self.cycle.transport = _JoiningTransport(self.transport, self.loop)  # type: ignore[assignment]
 
     @override
     def on_body(self, body: bytes) -> None:
@@ -129,21 +81,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_message_complete(self) -> None:
         self._head_bytes = 0
         self.watch(None)
-        cast("dict[str, object]", self.scope)[RECEIVED_KEY] = True
         super().on_message_complete()
-
-    @override
-    def send_400_response(self, msg: str) -> None:
-        """Answer invalid HTTP like any other bad request, and close the connection."""
-        refusal = Refusal(ErrorCode.BAD_REQUEST, msg)
-        body = refusal.problem().model_dump_json().encode()
-        head = (
-            f"HTTP/1.1 {refusal.code.status.value} {refusal.code.status.phrase}\r\n"
-            f"content-type: {PROBLEM_MEDIA_TYPE}\r\ncontent-length: {len(body)}\r\n"
-            f"{PROTOCOL_HEADER}: {PROTOCOL_VERSION}\r\nconnection: close\r\n\r\n"
-        )
-        self.transport.write(head.encode() + body)
-        self.transport.close()
 
     @override
     def on_response_complete(self) -> None:
@@ -162,7 +100,6 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def watch(self, seconds: float | None) -> None:
         """Abort the connection after this many seconds; ``None`` removes the limit."""
-        self._needs_timer = False
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None if seconds is None else self.loop.call_later(seconds, self._abort)

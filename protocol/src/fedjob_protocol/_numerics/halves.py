@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 import numpy as np
+from ml_dtypes import bfloat16
 
 from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.tensors import (
@@ -60,28 +61,17 @@ def halved_header(checkpoint: Header, halves: Halves) -> tuple[bytes, tuple[Plac
 
 def halve(values: Values, out: AnyArray) -> None:
     """Round finite values to the type of ``out``, with ties to even, as PyTorch does. Both arrays are flat."""
-    if half_type(out) is DType.F16:
-        with np.errstate(over="ignore"):
-            out[:] = values
-        return
-    for begin in range(0, values.size, BLOCK_ELEMENTS):
-        block = slice(begin, begin + BLOCK_ELEMENTS)
-        bits = values[block].view("<u4")
-        rounded = bits >> 16
-        rounded &= 1  # the last bit that stays, which decides a tie
-        rounded += 0x7FFF
-        rounded += bits
-        np.right_shift(rounded, 16, out=out[block].view("<u2"), casting="unsafe")
+    with np.errstate(over="ignore"):
+        _numbers(out)[:] = values
 
 
 def widened(array: AnyArray) -> AnyArray:
     """Return a half in float32, which is exact, and any other array as it is."""
-    dtype = half_type(array)
-    if dtype is DType.BF16:
-        bits = array.view("<u2").astype("<u4")
-        bits <<= 16
-        return bits.view("<f4")
-    return array if dtype is None else array.astype(np.float32)
+    return _numbers(array).astype(np.float32) if half_type(array) else array
+
+
+def _numbers(half: AnyArray) -> AnyArray:
+    return half.view(bfloat16) if half_type(half) is DType.BF16 else half
 
 
 def difference(weights: AnyArray, base: AnyArray) -> Values:

@@ -85,7 +85,7 @@ _NUMPY_TYPES: Final[Mapping[DType, np.dtype[Any]]] = {
     DType.F64: np.dtype("<f8"),
     DType.F16: np.dtype("<f2"),
     DType.I8: np.dtype("i1"),
-    # NumPy has no such type. A record holds the bits, and refuses arithmetic on them.
+    # A record holds the bits. Unlike the type of ml_dtypes, it can be sent as a buffer, and refuses arithmetic.
     DType.BF16: np.dtype([("bfloat16", "<u2")]),
 }
 HALF_TYPES: Final = (DType.BF16, DType.F16)

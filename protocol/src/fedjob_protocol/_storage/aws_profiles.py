@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import lru_cache, partial
+from functools import lru_cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._storage.object_errors import Failure, ObjectError
 
 if TYPE_CHECKING:
@@ -26,25 +25,14 @@ _NOT_PROFILES: Final = ("env", "ec2-credentials-file", "boto-config", "container
 """botocore's other sources of credentials, which are turned off here."""
 _CACHED_FOR: Final = timedelta(minutes=5, seconds=10)
 """obstore asks again five minutes before this expiry, so after 10 s. botocore renews at the true expiry."""
-_TRY: Final = "try: aws sts get-caller-identity --profile {name}"
-# Names of botocore's exceptions, the kind of failure, and our message. The first match counts.
-# The exceptions' own texts are never quoted: they can have keys or the output of a credential_process.
-_CAUSES: Final = (
-    ({"ProfileNotFound"}, Failure.MISCONFIGURED, "does not exist; correct AWS_PROFILE"),
-    ({"ConfigParseError"}, Failure.MISCONFIGURED, f"is in a config or credentials file that cannot be parsed; {_TRY}"),
-    ({"SSOError", "TokenRetrievalError"}, Failure.DENIED, "is not signed in; run: aws sso login --profile {name}"),
-    ({"LoginError"}, Failure.DENIED, "is not signed in; run: aws login --profile {name}"),
-    ({"MissingDependencyException"}, Failure.MISCONFIGURED, "needs a library; run: pip install 'botocore[crt]'"),
-    ({"SSLError"}, Failure.MISCONFIGURED, "does not trust the server that issues its credentials; set AWS_CA_BUNDLE"),
-    (
-        {"ConnectionError", "HTTPClientError"},
-        Failure.UNREACHABLE,
-        "cannot reach the server that issues its credentials; check the network, or try again",
-    ),
-    ({"ClientError"}, Failure.DENIED, f"is denied its role; {_TRY}"),
-    ({"CredentialRetrievalError"}, Failure.DENIED, f"got nothing from its credential_process or source; {_TRY}"),
-    ({"Exception"}, Failure.MISCONFIGURED, f"is incomplete or wrong; {_TRY}"),
+_FAILURES: Final = (
+    ({"SSOError", "TokenRetrievalError", "LoginError", "CredentialRetrievalError"}, Failure.DENIED),
+    ({"SSLError"}, Failure.MISCONFIGURED),
+    ({"ConnectionError", "HTTPClientError"}, Failure.UNREACHABLE),
+    ({"ClientError"}, Failure.DENIED),
+    ({"Exception"}, Failure.MISCONFIGURED),
 )
+"""By the names of botocore's exceptions. The first match counts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,10 +58,10 @@ def current_profile() -> Profile:
     has_named_profile = name is not None and has_files
     if has_identity and not has_named_profile:
         return Profile()  # the default profile may describe another store than the one that the variables are for
-    if find_spec("botocore") is None:
+    if find_spec("boto3") is None:
         if name and not has_identity:
-            remedy = "add the extra [stores] of fedjob, or run: pip install botocore"
-            raise ObjectError(Failure.MISCONFIGURED, f"the AWS profile {name} needs botocore; {remedy}")
+            remedy = "add the extra [stores] of fedjob, or run: pip install boto3"
+            raise ObjectError(Failure.MISCONFIGURED, f"the AWS profile {name} needs boto3; {remedy}")
         return Profile()
     variables = frozenset((variable, value) for variable, value in os.environ.items() if variable.startswith("AWS_"))
     with _translating_errors(name or "default"):
@@ -107,11 +95,14 @@ def _read(name: str | None, _cache_key: object) -> Profile:
 
 
 def _provider(session: Any, name: str) -> "Callable[[], S3Credential] | None":
+    from obstore.auth.boto3 import Boto3CredentialProvider  # noqa: PLC0415
+
     _refuse_prompts(session.full_config["profiles"], name)
     for method in _NOT_PROFILES:
         session.get_component("credential_provider").remove(method)
-    credentials = session.get_credentials()
-    return partial(_current_credentials, credentials, name) if credentials else None
+    if session.get_credentials() is None:
+        return None
+    return _translating_errors(name)(Boto3CredentialProvider(session, ttl=_CACHED_FOR))
 
 
 def _refuse_prompts(profiles: dict[str, dict[str, str]], name: str) -> None:
@@ -122,17 +113,6 @@ def _refuse_prompts(profiles: dict[str, dict[str, str]], name: str) -> None:
             remedy = f"set the variables from: aws configure export-credentials --format env --profile {name}"
             raise ObjectError(Failure.DENIED, f"the AWS profile {name} asks for an MFA code; {remedy}")
         profile = profiles.get(profile.get("source_profile", ""), {})
-
-
-def _current_credentials(credentials: Any, name: str) -> "S3Credential":
-    with _translating_errors(name):
-        frozen = credentials.get_frozen_credentials()
-    return {
-        "access_key_id": frozen.access_key,
-        "secret_access_key": frozen.secret_key,
-        "token": frozen.token,
-        "expires_at": utc_now() + _CACHED_FOR,
-    }
 
 
 @contextmanager
@@ -150,7 +130,9 @@ def _translating_errors(name: str) -> Iterator[None]:
         kinds = {kind.__name__ for kind in type(error).__mro__}
         if "ClientError" in kinds and vars(error)["response"]["ResponseMetadata"]["HTTPStatusCode"] >= 429:
             kinds = {"ConnectionError"}  # busy or failing
-        failure, words = next((failure, words) for names, failure, words in _CAUSES if names & kinds)
-        raise ObjectError(failure, f"the AWS profile {name} {words.format(name=name)}") from None
+        failure = next(failure for names, failure in _FAILURES if names & kinds)
+        # The exception's text can have keys, or the output of a credential_process.
+        remedy = f"for the cause, run: aws sts get-caller-identity --profile {name}"
+        raise ObjectError(failure, f"the AWS profile {name} fails with {type(error).__name__}; {remedy}") from None
     finally:
         log.removeFilter(muted)

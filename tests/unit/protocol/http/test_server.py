@@ -6,12 +6,12 @@ from unittest.mock import Mock
 import pytest
 from fastapi import APIRouter
 from starlette.requests import Request
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 from uvicorn.server import ServerState
 
 from fedjob_protocol._http import server as http_server
 from fedjob_protocol._http.application import Application, read_body
-from fedjob_protocol._http.server import JOINED_BYTES, BoundedProtocol, server_config
+from fedjob_protocol._http.server import BoundedProtocol, server_config
 
 
 class Connection:
@@ -23,14 +23,6 @@ class Connection:
         @router.put("/echo")
         async def echo(request: Request) -> Response:
             return Response(await read_body(request))
-
-        @router.get("/stream")
-        async def stream(_request: Request) -> Response:
-            async def blocks():
-                await self.may_stream.wait()
-                yield b"late"
-
-            return StreamingResponse(blocks(), headers={"Content-Length": "4"})
 
         self.transport = Mock(write=self.writes.append, is_closing=lambda: False, get_extra_info=lambda *_: None)
         self.transport.close = lambda: self.writes.append("closed")
@@ -46,31 +38,6 @@ class Connection:
 
 def put(body):
     return b"PUT /echo HTTP/1.1\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
-
-
-@pytest.mark.parametrize(("size", "count"), [(0, 1), (JOINED_BYTES, 1), (JOINED_BYTES + 1, 2)])
-async def test_a_small_answer_takes_one_write(size, count):
-    connection = Connection()
-    await connection.receive(put(b"x" * size))
-    assert len(connection.writes) == count
-    head, body = b"".join(connection.writes).split(b"\r\n\r\n")
-    assert head.startswith(b"HTTP/1.1 200")
-    assert body == b"x" * size
-
-
-async def test_the_head_of_a_stream_does_not_wait_for_its_body():
-    connection = Connection()
-    await connection.receive(b"GET /stream HTTP/1.1\r\n\r\n")
-    assert [data[:12] for data in connection.writes] == [b"HTTP/1.1 200"]
-    connection.may_stream.set()
-    await connection.receive()
-    assert connection.writes[1] == b"late"
-
-
-async def test_answers_without_a_body_keep_their_order_and_come_before_the_end():
-    connection = Connection()
-    await connection.receive(b"HEAD /a HTTP/1.1\r\n\r\n" + put(b"1") + b"HEAD /echo HTTP/1.0\r\n\r\n")
-    assert [data[:12] for data in connection.writes] == [b"HTTP/1.1 404", b"HTTP/1.1 200", b"HTTP/1.1 405", "closed"]
 
 
 @pytest.mark.parametrize(("rest", "aborts"), [(b"", 0), (b"PUT /ec", 1), (put(b"12")[:-1], 1)])

@@ -7,6 +7,7 @@ from typing import Final
 
 import numpy as np
 import safetensors
+from ml_dtypes import bfloat16
 
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
@@ -43,8 +44,8 @@ def decode_saved(data: Block) -> Params:
 
 
 def _array(name: str, dtype: str, data: bytes) -> Array:
-    if dtype == "BF16":  # the upper half of a float32
-        return (np.frombuffer(data, "<u2").astype(np.uint32) << 16).view(np.float32)
+    if dtype == "BF16":
+        return np.frombuffer(data, bfloat16).astype(np.float32)
     if dtype not in TYPES:
         raise Refusal(ErrorCode.WRONG_DTYPE, f"tensor {quote(name)} is {dtype}; save it as F16, BF16 or F32")
     return np.frombuffer(data, TYPES[dtype])
