@@ -8,8 +8,8 @@ from cyclopts import App
 from rich.console import Console
 
 from fedjob._cli.commands.root import cli
+from fedjob_agent._commands.program import main as client
 from fedjob_aggregator._command import main as aggregator
-from fedjob_client._command import main as client
 from generator.markdown import fence, page, table
 
 WIDTH = 100

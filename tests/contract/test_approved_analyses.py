@@ -13,11 +13,11 @@ import yaml
 from fedjob._manifest.reading import check_document
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.standing_limits import read_limits
+from fedjob_agent._commands.site_options import SiteOptions
 from fedjob_agent._offer.catalogue import stated_offer
 from fedjob_agent._policy.listed import check_listed
 from fedjob_agent._policy.manifest import decisions
 from fedjob_agent._running.jobs import SiteJobs
-from fedjob_client._command import SiteOptions
 from fedjob_client._tasks.transfer.aggregator import open_session
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings

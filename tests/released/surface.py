@@ -149,7 +149,7 @@ def programs(root):
         yield f"program {name}"
         yield from imports({module: [function]})
         if package == "fedjob_client":
-            yield from client_commands(importlib.import_module("fedjob_client._command").main, package)
+            yield from client_commands(importlib.import_module("fedjob_agent._commands.program").main, package)
         elif package != "fedjob":
             yield from flags(package, help_of(package))
 

@@ -8,9 +8,9 @@ from unittest import mock
 
 import numpy as np
 
+from fedjob_agent._member.mandated_service import member_service
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.routes import job_router
-from fedjob_client._program.service import Service
 from fedjob_client._secure.job import site_identity
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.aggregator import open_session
@@ -65,7 +65,7 @@ class Member:
         self._start()
 
     def _start(self):
-        self.service = Service(self._settings, None, self._session, MetricsRecorder())
+        self.service = member_service(self._settings, self._session, MetricsRecorder())
         self._app.state.service = self.service
 
     async def restart(self):

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
+from fedjob_agent._commands.program import main
 from fedjob_agent._state.folder import AgentFolder
-from fedjob_client._command import main
 from fedjob_client._secure.job import site_identity
 from tests.support.federations import CLIENT, Daemon
 from tests.support.tcp_ports import free_port

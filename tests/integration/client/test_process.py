@@ -16,7 +16,7 @@ import psutil
 import pytest
 from aiohttp import web
 
-from fedjob_client._command import main
+from fedjob_agent._commands.program import main
 from fedjob_client._gpu import cuda_available
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE
 from tests.integration.client_support import COMMAND, a_client, a_config, an_aggregator, an_api, environment

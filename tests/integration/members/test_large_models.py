@@ -14,7 +14,8 @@ import asyncio
 
 import numpy as np
 
-from fedjob_client._program import service, steps
+from fedjob_agent._member import service
+from fedjob_client._program import steps
 from fedjob_client._tasks import runner
 from fedjob_client._tasks.transfer.download import Download
 from fedjob_client.trainer import Update

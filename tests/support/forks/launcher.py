@@ -42,6 +42,8 @@ PRELOADED = (
     "fedjob_workloads._tables.site.trainer",
     "fedjob_operator._service",
     "fedjob_workloads._tables.checks.rehearsal",
+    "fedjob_agent._commands.program",
+    "fedjob_agent._member.app",
     "fedjob_agent._running.loop",
     "fedjob_agent._joining.join",
     "fedjob_workloads._tables.offering.profiling",

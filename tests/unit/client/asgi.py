@@ -8,7 +8,9 @@ from typing import Any
 
 from fastapi import FastAPI
 
+from fedjob_agent._member.app import create_member_app
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.app import create_app
 from fedjob_client.settings import Settings
 
@@ -69,6 +71,7 @@ class Caller:
 @asynccontextmanager
 async def serving(settings: Settings | None = None, loaded: Loaded | None = None) -> AsyncIterator[Caller]:
     """Start the application of one process."""
-    app = create_app(settings or Settings(), loaded)
+    is_member = settings is not None and settings.server_urls
+    app = create_member_app(settings, MetricsRecorder()) if is_member else create_app(settings, loaded)
     async with app.router.lifespan_context(app):
         yield Caller(app)

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from fedjob._cli.commands.running import server_command
-from fedjob_client._command import main as client_command
+from fedjob_agent._commands.program import main as client_command
 from tests.support.repository import ROOT
 
 CLIENTS = {"client-1": 8001, "client-2": 8002, "client-3": 8003}

@@ -20,12 +20,11 @@ from fedjob_agent._state.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.job_columns import column_filter
-from fedjob_client._policy.mandate import ProjectMandate
+from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_client._training.wrappers import current_preparation, table_of
-from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._policy.terms import Consents
 from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policies_of, policy_of
@@ -170,15 +169,15 @@ def _outputs(about: Outgoing, loaded: Loaded, consents: Consents) -> list[str]:
 class Auditor:
     """The writer of a client's audit log. Without a file, it writes nothing."""
 
-    def __init__(
-        self, file: Path | None, approved: JobScope | None = None, project: ProjectMandate | None = None
-    ) -> None:
+    def __init__(self, file: Path | None, mandate: Mandate | None = None) -> None:
         self._approval: dict[str, object] = {}
-        if approved:
+        self._scope: dict[str, Any] = {}
+        if mandate:
+            approved = mandate.analysis
             self._approval = {"approved": approved.digest, **approved.model_dump(include={"code", "image", "gpus"})}
-        if project:
-            self._approval |= {"project": project.document.name, "researcher": project.researcher}
-        self._scope = unlisted_fields(approved, _OMITTED_OF_SCOPE) if approved else {}
+            self._scope = unlisted_fields(approved, _OMITTED_OF_SCOPE)
+            if project := mandate.project:
+                self._approval |= {"project": project.document.name, "researcher": project.researcher}
         self._file = file
         self._audit_log = AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}

@@ -7,12 +7,10 @@ each roster. The guard refuses whatever differs from the approved analysis. The 
 import logging
 import os
 from collections.abc import Iterable
-from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from filelock import FileLock, Timeout
-from typing_extensions import override
 
 from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
 from fedjob_agent._member.refusal_reporter import JobInUseError
@@ -23,19 +21,16 @@ from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_code import code_files, write_files
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._tasks.work import Respondent, Work
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import RefusedError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.party_api import RosterTask
-from fedjob_protocol._numerics.accumulator import Sums
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol.algorithms import Query
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
 from fedjob_workloads._tables.project.gate import ProjectGate
@@ -141,50 +136,6 @@ class MandateGuard:
                 self._last_refusal = str(error)
                 _log.error("a task is refused: %s", error)
             raise Refusal(ErrorCode.FORBIDDEN, str(error)) from None
-
-
-class GuardedWork(Work):
-    """A step that first shows the guard its fetched model, and enters the job's rows into the site's history."""
-
-    def __init__(self, work: Work, guard: MandateGuard) -> None:
-        self._work = work
-        self._guard = guard
-        self.title = work.title
-        self.step = work.step
-        self.needs_state = work.needs_state
-        self.progress = work.progress
-
-    @override
-    def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
-        self._admit(job, task, model)
-        self._work.progress = self.progress
-        answer = self._work.compute(job, task, model)
-        self._check_cohort()
-        return answer
-
-    @override
-    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
-        """Do the same as `compute` for a round in which the algorithm asks several questions."""
-        self._admit(job, task, model)
-        respondent = self._work.respondent(job, task, model)
-
-        def answer(query: Query) -> Sums:
-            sums = respondent.answer(query)
-            self._check_cohort()
-            return sums
-
-        return replace(respondent, answer=answer)
-
-    def _admit(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> None:
-        if self._guard.gate:
-            self._guard.gate.admit(task)
-        self._guard.check_model(job.trainer, task, model)
-        self._guard.pending_rows.commit()
-
-    def _check_cohort(self) -> None:
-        """Keep an answer back if a patient has withdrawn from the project while it was computed."""
-        if self._guard.gate:
-            self._guard.gate.check_cohort()
 
 
 def _refuse(problems: Iterable[str]) -> None:

@@ -30,12 +30,9 @@ def with_mandate(settings: Settings, environment: Mapping[str, str]) -> Settings
     """
     if (file := environment.get(MANDATE_VARIABLE)) is None:
         return settings
-    problem = f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir, and no FEDJOB_CONFIG"
     has_policy_file = settings.site.is_complete  # only a policy from --site refuses all that it does not list
     if not settings.server_urls or not has_policy_file or not settings.state_dir:
-        raise SettingsError(problem)
-    if settings.config:  # FEDJOB_CONFIG would describe a job besides the approved one
-        raise SettingsError(problem)
+        raise SettingsError(f"{MANDATE_VARIABLE} needs --server-url, --site and --state-dir")
     try:
         mandate = Mandate.model_validate_json(Path(file).read_bytes())
         mandate = mandate.model_copy(update={"folder": mandate.folder.absolute()})

@@ -55,6 +55,8 @@ from fedjob_protocol.wire import printable
 MODULE: Final = "fedjob_client"
 MEMBER_MODULES: Final = (
     *CLIENT_MODULES,
+    "fedjob_agent._commands.program",
+    "fedjob_agent._member.app",
     "fedjob_workloads._tables.reading.preloaded",
     "cryptography.hazmat.backends.openssl",
     "encodings.cp437",

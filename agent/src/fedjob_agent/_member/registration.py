@@ -20,10 +20,10 @@ from starlette.types import ASGIApp, Message
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_after_delay
 
 from fedjob_agent._member.answers import undelivered
+from fedjob_agent._member.service import MemberService
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.locks import first_value
 from fedjob_client._policy.outgoing import Outgoing
-from fedjob_client._program.service import Service
 from fedjob_client._tasks.machine import pause_seconds
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_protocol._codes.errors import ErrorCode, quote
@@ -75,7 +75,7 @@ class Membership:
         api: Its API for jobs.
     """
 
-    def __init__(self, service: Service, api: ASGIApp) -> None:
+    def __init__(self, service: MemberService, api: ASGIApp) -> None:
         self._service = service
         self._transfer = service.transfer
         self._api = api

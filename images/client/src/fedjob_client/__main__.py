@@ -19,7 +19,8 @@ def main() -> None:
     with collector_paused():
         from fedjob_client import _command as command  # noqa: PLC0415
 
-    command.main()
+        program = command.command_line(sys.argv[1:], os.environ)
+    program()
 
 
 def _fix_hash_seed() -> None:

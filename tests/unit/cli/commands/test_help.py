@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from fedjob.__main__ import cli
 from fedjob._cli.commands import init_help
 from fedjob_agent._commands.help import TASKS as CLIENT_TASKS
-from fedjob_client._command import main as client
+from fedjob_agent._commands.program import main as client
 from fedjob_protocol._runtime import process
 from fedjob_protocol._runtime.process import INSECURE_VARIABLE
 

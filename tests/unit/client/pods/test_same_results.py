@@ -2,9 +2,9 @@
 
 import pytest
 
+from fedjob_agent._member import mandated_service
 from fedjob_agent._pods.launcher import Ending
 from fedjob_agent._policy.member_wait import MemberWait, read_wait
-from fedjob_client._program import service
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from tests.support.waiting import async_wait_until
@@ -93,7 +93,7 @@ async def test_the_member_charges_each_training_and_stops_at_the_budget(tmp_path
 
 @pytest.mark.costly
 async def test_a_pod_in_a_queue_is_waited_for(tmp_path, monkeypatch):
-    monkeypatch.setattr(service, "POD_SECONDS", 0.05)
+    monkeypatch.setattr(mandated_service, "POD_SECONDS", 0.05)
     async with job_at(tmp_path) as job:
         job.pods.wait = wait = MemberWait(cause="Gpu", detail="0/1 nodes are available")
         await job.member.take()
@@ -107,7 +107,7 @@ async def test_a_pod_in_a_queue_is_waited_for(tmp_path, monkeypatch):
 
 
 async def test_a_member_that_stops_gives_up_its_place_in_the_queue(tmp_path, monkeypatch):
-    monkeypatch.setattr(service, "POD_SECONDS", 0.05)
+    monkeypatch.setattr(mandated_service, "POD_SECONDS", 0.05)
     async with job_at(tmp_path) as job:
         job.pods.wait = MemberWait(cause="Queue")
         await job.member.take()

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
+from fedjob_agent._commands.program import main
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_agent._state.audit import AuditLog, Entry
-from fedjob_client._command import main
 from fedjob_client._policy.admission import check_epochs, permitted
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client.errors import ClientError, RefusedError, SettingsError

@@ -6,7 +6,8 @@ from contextlib import suppress
 
 import pytest
 
-from fedjob_client._command import SiteOptions, main
+from fedjob_agent._commands.program import main
+from fedjob_agent._commands.site_options import SiteOptions
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import Required, SecureRule, SiteFile, SitePolicy
 from fedjob_client._training.algorithm import import_algorithm

@@ -2,8 +2,8 @@
 
 import pytest
 
+from fedjob_agent._commands.program import main
 from fedjob_agent._policy.policy_file import read_site
-from fedjob_client._command import main
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.admission import permitted
 from fedjob_client.errors import RefusedError, SettingsError

@@ -11,8 +11,8 @@ import yaml
 
 from fedjob._engine.listening import algorithm_hints, join_command
 from fedjob_agent._checks.member import disclosures
+from fedjob_agent._commands.site_options import SiteOptions
 from fedjob_agent._member.auditor import Auditor
-from fedjob_client._command import SiteOptions
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import NO_SITE

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
+from fedjob_agent._commands.site_options import SiteOptions
 from fedjob_agent._member.joined import JOINED_FILE, JoinedJob
-from fedjob_client._command import SiteOptions
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings

@@ -27,7 +27,7 @@ def our_model(base=Message, **fields):
 def test_no_program_parses_source_when_it_is_imported():
     code = (
         "import ast; ast.parse = None; from fedjob import Job; "
-        "import fedjob_aggregator._command, fedjob_client._command, fedjob_client.app"
+        "import fedjob_aggregator._command, fedjob_agent._commands.program, fedjob_client.app"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
 

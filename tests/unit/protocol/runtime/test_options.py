@@ -2,14 +2,15 @@
 
 import pytest
 
-from fedjob_client import _command as command
+from fedjob_agent._commands import program as command
 
 
 @pytest.fixture
 def settings(monkeypatch, tmp_path):
     """Return a function that gives the settings with which the client would start."""
     found = []
-    monkeypatch.setattr(command, "_run", found.append)
+    monkeypatch.setattr(command.client, "run", found.append)
+    monkeypatch.setattr(command, "_run_member", found.append)
     monkeypatch.setattr(command, "log_to_stderr", lambda _level: None)
 
     def start(*words, **variables):

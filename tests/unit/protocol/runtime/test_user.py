@@ -112,7 +112,7 @@ def test_submitted_code_is_unpacked_without_a_home(tmp_path, unwritable, tempora
     ("entry", "work"),
     [
         ("fedjob.__main__.main", "fedjob.__main__.cli"),
-        ("fedjob_client.__main__.main", "fedjob_client._command.main"),
+        ("fedjob_client.__main__.main", "fedjob_agent._commands.program.main"),
         ("fedjob_aggregator.__main__.main", "fedjob_aggregator._command.main"),
     ],
 )

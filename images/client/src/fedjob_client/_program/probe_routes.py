@@ -5,12 +5,9 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_client._gpu import cuda_available
-from fedjob_client._program.routes import backend_of, service_of
+from fedjob_client._program.routes import service_of
 from fedjob_protocol._codes import routes
-from fedjob_protocol._http.application import (
-    Status,
-    described,
-)
+from fedjob_protocol._http.application import Status, described
 
 probe_router = APIRouter(tags=["simple"])
 
@@ -26,7 +23,7 @@ def health(request: Request) -> Response:
         body["clients"] = service.host.config.hosts
     else:
         body["cuda_available"] = cuda_available()
-    body["backend"] = backend_of(service)
+    body["backend"] = service.backend()
     if job:
         body["index"] = job.config.index
         body["job"] = job.config.job_name

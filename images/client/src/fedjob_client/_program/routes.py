@@ -5,46 +5,24 @@ requests from its server, and calls them in memory. The service and the API's te
 client.
 """
 
-import logging
-from typing import Literal
-
 from fastapi import APIRouter
 from starlette.background import BackgroundTask
 from starlette.requests import Request
 from starlette.responses import Response
 
-from fedjob_client._cuda.choice import simple_backend
-from fedjob_client._program.backend import gpu_use, job_backend
-from fedjob_client._program.data_info import data_info
 from fedjob_client._program.service import Service
-from fedjob_client._secure.rosters import needed_peers
 from fedjob_protocol._codes import routes
-from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
-from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._http.application import (
-    ROUND,
-    answer,
-    described,
-    parameter,
-    read_message,
-    round_of,
-    wait_seconds,
-)
-from fedjob_protocol._messages.client_api import (
-    ClientInfo,
-    Dismissal,
-)
+from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._http.application import ROUND, answer, described, parameter, read_message, round_of, wait_seconds
+from fedjob_protocol._messages.client_api import ClientInfo, Dismissal
 from fedjob_protocol._messages.host_api import CountRequest, Counts
 from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 from fedjob_protocol._steps.api import StepTask, StepView
-from fedjob_protocol.config import ClientConfig, Role
+from fedjob_protocol.config import ClientConfig
 
 job_router = APIRouter(tags=["job"])
-
-_log = logging.getLogger(__name__)
-
 
 wait = parameter("wait", "query", "Seconds to wait for the end of the work, at most 60.")
 
@@ -90,38 +68,7 @@ async def count(request: Request) -> Response:
 @job_router.get(routes.INFO_PATH, **described(ClientInfo))
 async def info(request: Request) -> Response:
     """Describe this client, or the first one of a host: its job, identity and data."""
-    return answer(_info_of(service_of(request)))
-
-
-def _info_of(service: Service) -> ClientInfo:
-    if service.host is not None:
-        return service.host.info.model_copy(update={"has_pulse": service.pulse is not None})
-    loaded = service.loaded
-    index = service.settings.index or 0
-    is_replacing_trainer = loaded is not None and loaded.current_trainer is None
-    if is_replacing_trainer and service.last_info is not None:
-        return service.last_info
-    config = None if loaded is None else loaded.config
-    data = {} if loaded is None else data_info(loaded)
-    if service.guard and service.guard.pending_rows.writes:
-        # The site has not yet recorded this job's rows, so nothing stops another job on nearly the same rows. Their
-        # two counts could reveal one patient.
-        data["examples"] = None
-    # A member keeps these details to itself: they describe the site's machine.
-    gpu_fields = {} if service.is_outside or loaded is None else gpu_use(loaded.config, loaded.trainer)
-    service.last_info = ClientInfo(
-        job_uid=config.job_uid if config else None,
-        role=config.role if config else Role.TRAINER,
-        index=config.index if config else index,
-        name=config.name if config else f"client-{index}",
-        backend=backend_of(service),
-        identity=service.handshake.job.party.identity.public if service.handshake else None,
-        has_pulse=service.pulse is not None,
-        needed_peers=needed_peers(service.settings.site.require.secure_aggregation),
-        **gpu_fields,
-        **data,
-    )
-    return service.last_info
+    return answer(service_of(request).info())
 
 
 @job_router.put(routes.PULSE_PATH, **described(PulseTarget, takes=PulseTarget))
@@ -129,7 +76,7 @@ async def direct_pulse(request: Request) -> Response:
     """Tell a pod or a local process where to send its sign of life. A member sends it only to its own server."""
     service = service_of(request)
     target = await read_message(request, PulseTarget)
-    if service.pulse is None or service.is_outside or service.settings.config is None:
+    if service.pulse is None or service.settings.config is None:
         raise Refusal(ErrorCode.FORBIDDEN, "only a client that got its job at its start takes an address for its pulse")
     service.pulse.direct([target.url], target.run, {routes.TOKEN_HEADER: service.settings.aggregator_token})
     return answer(target)
@@ -147,25 +94,8 @@ async def dismiss(request: Request) -> Response:
     """Notify a client that its job ended or continues without it. A pod or local process exits with code 1."""
     service = service_of(request)
     notice = await read_message(request, Dismissal)
-    is_late = notice.reason == Reason.LATE_JOINER
-    if not is_late and service.loaded is not None:
-        service.loaded.end_script()  # it would hold its GPU until the next job
-    if not is_late and service.pod is not None:
-        service.pod.release()
-    if not is_late and service.handshake is not None:
-        await service.handshake.end()
-    if notice.model is not None and not await service.keep_model(notice.model):
-        _log.info("the job is finished; still fetching its final model")
-        return answer(_info_of(service).model_copy(update={"is_fetching": True}))
-    if is_late:
-        _log.warning("dismissed: %s: %s", notice.reason, quote(notice.message))
-    else:
-        _log.info("the job is finished: %s: %s", quote(notice.reason), quote(notice.message))
-        is_started_by_agent = service.guard is not None  # in a federation, for this job alone
-        if service.joined is not None and not service.joined.has_sessions:
-            _log.info("this site has no policy, and so takes no further job; you can stop it")
-        elif service.is_outside and not is_started_by_agent:
-            _log.info("this client waits for the server's next job; stop it if you do not want it to take part")
+    if not await service.dismiss(notice):
+        return answer(service.info().model_copy(update={"is_fetching": True}))
     response = await info(request)
     is_pod_or_local_process = service.settings.config is not None  # it got its job at its start
     if is_pod_or_local_process and not notice.stays:
@@ -177,14 +107,3 @@ def service_of(request: Request) -> Service:
     """Return the service that handles a request."""
     service: Service = request.app.state.service
     return service
-
-
-def backend_of(service: Service) -> Literal["cpu", "gpu"]:
-    """Return the device that the trainer computes on, or that of simple trainings if there is no job."""
-    if service.host is not None:
-        return service.host.info.backend
-    if service.loaded is None:
-        return simple_backend(service.settings.device)
-    if service.pod is not None:
-        return service.pod.facts.backend
-    return job_backend(service.loaded.config, service.loaded.trainer)

@@ -8,12 +8,10 @@ In a secure sum, this process is a party. It masks its input once it has the ros
 self mask, so that the sum can be read.
 """
 
-import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 
-from fedjob_agent._member.mandate_guard import GuardedWork, MandateGuard
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.outgoing import training_in
 from fedjob_client._policy.policy import SitePolicy
@@ -37,7 +35,6 @@ from fedjob_client._tasks.vectorized_round import GroupWork, trains_together
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.training import TrainingProgress
-from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.client_api import Destination, TaskState
 from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
@@ -47,7 +44,6 @@ from fedjob_protocol._runtime.process import program_fields
 from fedjob_protocol._statistics.known import STATISTICS
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask, StepView
 from fedjob_protocol.config import ClientConfig, Role
-from fedjob_protocol.wire import MAX_MESSAGE
 
 
 @dataclass(eq=False)
@@ -64,12 +60,8 @@ class Steps:
     """This party's exchange of masks, if the job has secure sums."""
     observe: Callable[[Loaded, EncodedUpdate | None], None] = lambda *_: None
     """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
-    guard: MandateGuard | None = None
-    """In a federation: refuses whatever the site has not approved."""
     is_member: bool = False
     """True at a site, which tells neither steps nor the loss within an epoch."""
-    pod_work: Callable[[StepTask], Work] | None = None
-    """Returns the work for a step, at a site that runs the job's code in a pod."""
     round: Runner | None = field(default=None, init=False)
     statistic: Runner | None = field(default=None, init=False)
     _pace: SumPace = field(default_factory=SumPace, init=False)
@@ -80,13 +72,7 @@ class Steps:
         Raises:
             Refusal: It is not for these clients, not allowed, or outdated.
         """
-        guests = (posted.guests or {}) if self.config.takes_guests else {}
-        self.check(posted.job_uid, (index for index in posted.clients if index not in guests))
-        self._check_masks(posted)
-        if self.handshake is not None:
-            check_own_training(self.handshake.job.config, posted)
-        if self.guard is not None:
-            self.guard.check_task(posted)
+        self._check_step(posted)
         if _is_statistic(posted):
             if self.round is not None and posted.base and posted.base.round >= self.round.task.round:
                 self.round.delivery.drop_delivered()  # the round is committed, so free its updates for the new model
@@ -136,31 +122,27 @@ class Steps:
         """Mask the input to a secure sum for its roster. Raises `Refusal`."""
         self.check(task.job_uid)
         self._check_roster(task)
-        return await self._released(await self._party().accept(task, self._upload_masked))
+        return await self._party().accept(task, self._upload_masked)
 
     async def reveal(self, task: RevealTask) -> PartyView:
         """Return the seed of the self mask. Raises `Refusal`."""
         self.check(task.job_uid)
-        return await self._released(await self._party().reveal(task))
-
-    async def _released(self, view: PartyView) -> PartyView:
-        """Return a masked input or a seed, or else the refusal of the project's gate to let it leave."""
-        if self.guard is None or self.guard.gate is None or not view.is_masked:
-            return view
-        try:
-            await asyncio.to_thread(self.guard.gate.release, view.sum.purpose)
-        except RefusedError as error:
-            return PartyView(sum=view.sum, reason=error.reason, message=str(error)[:MAX_MESSAGE])
-        return view
+        return await self._party().reveal(task)
 
     async def close(self) -> None:
         """Cancel everything. A training stops at its next check."""
         runners = [runner for runner in (self.round, self.statistic) if runner]
         await cancel_all([task for runner in runners for task in runner.cancel()])
 
+    def _check_step(self, posted: StepTask) -> None:
+        guests = (posted.guests or {}) if self.config.takes_guests else {}
+        self.check(posted.job_uid, (index for index in posted.clients if index not in guests))
+        self._check_masks(posted)
+        if self.handshake is not None:
+            check_own_training(self.handshake.job.config, posted)
+
     def _check_roster(self, task: RosterTask) -> None:
-        if self.guard is not None:
-            self.guard.check_roster(task)
+        """Raise `Refusal` for parties that the site has not approved. Only a federation's member has such a list."""
 
     def _party(self) -> Handshake:
         if self.handshake is None:
@@ -223,7 +205,7 @@ class Steps:
             if runner is not None:
                 runner.cancel()
                 runner.delivery.drop_delivered()
-            work = GuardedWork(self._work(posted), self.guard) if self.guard else self._work(posted)
+            work = self._work(posted)
             masking = partial(QueryMasks, self.handshake, self._check_roster) if self.handshake else None
             form_of = partial(form_for, self.config, self.turns)
             delivery = self._delivery(posted)
@@ -232,8 +214,6 @@ class Steps:
         return runner
 
     def _work(self, posted: StepTask) -> Work:
-        if self.pod_work is not None:
-            return self.pod_work(posted)
         if _is_statistic(posted):
             return StatisticWork(posted, self.site, self.recorder)
         if trains_together(self.config, posted):

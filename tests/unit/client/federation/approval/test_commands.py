@@ -10,8 +10,8 @@ import pytest
 
 from fedjob_agent._approval.description import described
 from fedjob_agent._approval.desk import Desk
+from fedjob_agent._commands.program import main
 from fedjob_agent._running.jobs import SiteJobs
-from fedjob_client._command import main
 from fedjob_protocol._policy.workload import policy_of
 from tests.unit.client.federation.approval.hospital import (
     COLUMNS,

@@ -5,9 +5,9 @@ from datetime import timedelta
 import pytest
 
 from fedjob_agent._approval.desk import Desk
+from fedjob_agent._commands.site_options import SiteOptions
 from fedjob_agent._member.refusal_reporter import RefusalReporter
 from fedjob_agent._running.jobs import SiteJobs
-from fedjob_client._command import SiteOptions
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client.errors import GpuUnavailableError, SettingsError

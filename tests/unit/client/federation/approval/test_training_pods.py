@@ -10,11 +10,11 @@ import pytest
 
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.records import JobStore
+from fedjob_agent._commands.program import main
 from fedjob_agent._member import processes as members
 from fedjob_agent._policy.member_refusal import refusal_basis
 from fedjob_agent._policy.member_wait import MemberWait, read_wait, store_wait
 from fedjob_agent._running.jobs import SiteJobs
-from fedjob_client._command import main
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.pod_settings import PODS_VARIABLE
 from fedjob_protocol._federation.jobs import JobState

@@ -1,6 +1,6 @@
 import pytest
 
-from fedjob_client._command import main
+from fedjob_agent._commands.program import main
 from tests.unit.client.federation.projects.site import ProjectSite
 
 
