@@ -7,8 +7,8 @@ import sys
 import numpy as np
 import pytest
 
-from fedjob_client._scripts import shared_memory
-from fedjob_client._scripts.shared_memory import is_shared, shared_bytes
+from fedjob_client._remote import shared_memory
+from fedjob_client._remote.shared_memory import is_shared, shared_bytes
 from tests.support.script_clients import script_clients
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="Only Linux has anonymous files")

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 
 import numpy as np
 
-from fedjob_client._scripts.shared_memory import Bytes, reduced
+from fedjob_client._remote.shared_memory import Bytes, reduced
 from fedjob_client.errors import ClientError
 from fedjob_client.trainer import ClientContext, Params
 from fedjob_protocol._numerics.tensor_description import ModelDescription

@@ -19,9 +19,9 @@ from traceback import FrameSummary
 from typing import Any, Final
 
 from fedjob_client._instrumentation.step_meter import StepMeter
+from fedjob_client._remote.stacks import dumped_frames, place_of, stack_text
 from fedjob_client._scripts.environment import LOOPBACK, script_environment, torchrun_variables
 from fedjob_client._scripts.messages import START, Channel, Failure, Launch
-from fedjob_client._scripts.stacks import dumped_frames, place_of, stack_text
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.errors import ClientError, ColumnError, TrainerError, _MisuseError
 from fedjob_protocol._runtime.lifeline import LIFELINE_VARIABLE

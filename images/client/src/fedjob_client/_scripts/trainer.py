@@ -20,8 +20,8 @@ from typing_extensions import override
 from fedjob_client._adapter import METHODS, Adapted, Adapter
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
+from fedjob_client._remote import shared_memory
 from fedjob_client._reproducibility import nondeterminism
-from fedjob_client._scripts import shared_memory
 from fedjob_client._scripts.messages import (
     CARRIED,
     UNLISTED,

@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._adapter import Method, adapter_of
-from fedjob_client._scripts.shared_memory import is_shared
+from fedjob_client._remote.shared_memory import is_shared
 from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._numerics.halves import widened

@@ -9,8 +9,8 @@ from functools import cache
 from typing import Any, NoReturn
 
 from fedjob_client._gpu import named
+from fedjob_client._remote.stacks import place_of, script_frames
 from fedjob_client._scripts.messages import Channel, Failure
-from fedjob_client._scripts.stacks import place_of, script_frames
 from fedjob_client.errors import ClientError, GpuAssertError, TrainerError, _MisuseError, one_line, public_message
 from fedjob_client.script._context import launch
 from fedjob_protocol._runtime.lifeline import EXIT_LIFELINE

@@ -9,8 +9,8 @@ import numpy as np
 import xxhash
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig
+from fedjob_client._remote.shared_memory import Room
 from fedjob_client._scripts.messages import Change, ModelFacts
-from fedjob_client._scripts.shared_memory import Room
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
 from fedjob_client.trainer import Array, Params, check_shapes

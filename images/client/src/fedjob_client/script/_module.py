@@ -12,8 +12,8 @@ from typing import Any, Final
 import torch
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of
+from fedjob_client._remote.shared_memory import Room
 from fedjob_client._scripts.messages import Change, Launch, ModelFacts
-from fedjob_client._scripts.shared_memory import Room
 from fedjob_client.errors import ArchitectureError, ScriptFaultError, TrainerError, _MisuseError
 from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish, Sharing

@@ -12,8 +12,8 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import NoReturn
 
+from fedjob_client._remote import shared_memory
 from fedjob_client._reproducibility.library_seeds import make_secret, prepare_libraries
-from fedjob_client._scripts import shared_memory
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch

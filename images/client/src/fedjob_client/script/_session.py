@@ -17,11 +17,11 @@ import numpy as np
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, reads_of
 from fedjob_client._lifecycle.class_numbers import as_classes, classes_in, watching_loaders
+from fedjob_client._remote.shared_memory import Room
+from fedjob_client._remote.stacks import script_frames
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._reproducibility.library_seeds import seed_libraries
 from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
-from fedjob_client._scripts.shared_memory import Room
-from fedjob_client._scripts.stacks import script_frames
 from fedjob_client._scripts.step_pipe import PipedMeter
 from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training

@@ -11,7 +11,7 @@ from http import HTTPStatus
 import aiohttp
 import numpy as np
 
-from fedjob_client._scripts.shared_memory import shared_bytes
+from fedjob_client._remote.shared_memory import shared_bytes
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._tasks.transfer.responses import TransferError
 from fedjob_protocol._codes import routes

@@ -5,7 +5,7 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._scripts.shared_memory import Room, room_for
+from fedjob_client._remote.shared_memory import Room, room_for
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._numerics.halves import Halves, halve, key_of

@@ -1,0 +1,1 @@
+"""Run a trainer in another process."""
