@@ -151,7 +151,7 @@ class JobScreens:
     def _with_exception_facts(self, sections: list[Section], policy: SitePolicy, mandate: Mandate) -> list[Section]:
         """Put the site's own groups before the list of outputs."""
         prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_agent._approval.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
+        from fedjob_workloads._tables.project.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
 
         title = "What it would show of your patients"
         try:

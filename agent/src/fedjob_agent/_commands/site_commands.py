@@ -167,7 +167,7 @@ def forget(
         patient: The patient's id, or several COLUMN=VALUE that fit only this patient.
         where: The site's folder.
     """
-    from fedjob_agent._projects import forgetting
+    from fedjob_workloads._tables.cohort import forgetting
 
     with _reporting():
         say(*forgetting.forget(where.open(), data, patient))

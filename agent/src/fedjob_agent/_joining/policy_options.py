@@ -12,7 +12,6 @@ from typing import Any
 
 from fedjob_agent._dialog.options import DraftOptions, named_path
 from fedjob_agent._offer.changes import changed, read_change
-from fedjob_agent._offer.draft import Draft, absolute, draft_policy
 from fedjob_agent._offer.yaml_text import flow, is_offer
 from fedjob_agent._policy.policy_file import edited_policy, parse_policy
 from fedjob_client._policy.column_offer import by_name
@@ -20,6 +19,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._storage.yaml_files import read_text
+from fedjob_workloads._tables.offering.draft import Draft, absolute, draft_policy
 
 
 def drafted(options: DraftOptions, federation: str, file: Path) -> Draft:

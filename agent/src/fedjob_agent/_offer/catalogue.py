@@ -12,8 +12,6 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_agent._offer.profiles import NPZ, FileProfile, read_profiles
-from fedjob_agent._offer.row_counts import published_rows
 from fedjob_agent._policy.data_files import is_absent_path
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.columns import column_terms
@@ -25,6 +23,8 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.method_rules import implied_algorithms
 from fedjob_protocol.wire import WORD_PATTERN
+from fedjob_workloads._tables.offering.profiles import NPZ, FileProfile, read_profiles
+from fedjob_workloads._tables.offering.row_counts import published_rows
 from fedjob_workloads._tables.offering.withholding import patient_warnings, without_personal_values
 
 MAX_OFFER_BYTES: Final = 1_000_000

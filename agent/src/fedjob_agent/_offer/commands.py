@@ -45,8 +45,8 @@ def offer(
         where: The site's folder.
     """
     from fedjob_agent._offer.catalogue import site_offer
-    from fedjob_agent._offer.draft import consent_lines
     from fedjob_agent._offer.editing import PolicyEditor
+    from fedjob_workloads._tables.offering.draft import consent_lines
 
     with _reporting():
         folder = where.open()

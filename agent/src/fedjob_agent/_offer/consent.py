@@ -13,9 +13,6 @@ from typing import Final
 
 from fedjob_agent._offer.catalogue import stated_offer, unavailable_data
 from fedjob_agent._offer.changes import dotted_key
-from fedjob_agent._offer.profiles import FileProfile
-from fedjob_agent._offer.row_counts import published_rows
-from fedjob_agent._offer.warnings import DataWarnings, in_policy_terms
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.placement import pod_warnings
 from fedjob_client._policy.columns import column_terms
@@ -27,6 +24,9 @@ from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.column_terms import CONTENTS
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.offering.profiles import FileProfile
+from fedjob_workloads._tables.offering.row_counts import published_rows
+from fedjob_workloads._tables.offering.warnings import DataWarnings, in_policy_terms
 from fedjob_workloads._tables.offering.withholding import without_personal_values
 
 _CONSENTS: Final = {

@@ -16,9 +16,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change, read_removal
-from fedjob_agent._offer.draft import Draft, absolute, check_data_names, checked, with_data
-from fedjob_agent._offer.profiles import FileProfile, read_profiles
-from fedjob_agent._offer.warnings import DataWarnings, in_policy_terms
 from fedjob_agent._offer.yaml_text import comments, is_offer, rewritten
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.policy_file import read_document
@@ -29,6 +26,9 @@ from fedjob_client.errors import ClientError, DataError, SettingsError
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.wire import printable
+from fedjob_workloads._tables.offering.draft import Draft, absolute, check_data_names, checked, with_data
+from fedjob_workloads._tables.offering.profiles import FileProfile, read_profiles
+from fedjob_workloads._tables.offering.warnings import DataWarnings, in_policy_terms
 
 
 class PolicyEditor:

@@ -12,11 +12,11 @@ from fedjob_agent._page.forms import Fields
 from fedjob_agent._page.notifications import send_test
 from fedjob_agent._page.screens import job_screen, project_screen, screen_version
 from fedjob_agent._page.views import job_record
-from fedjob_agent._projects.forgetting import forget
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_workloads._tables.cohort.forgetting import forget
 
 
 def _confirm_keys(folder: AgentFolder, form: Fields) -> list[str]:

@@ -1,8 +1,7 @@
 import pytest
 
-from fedjob_agent._offer import profiles
 from fedjob_workloads._tables.cohort import changes, program
-from fedjob_workloads._tables.offering import profiling
+from fedjob_workloads._tables.offering import profiles, profiling
 
 
 @pytest.fixture(autouse=True)

@@ -15,7 +15,6 @@ from fedjob_agent._offer import catalogue
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.changes import read_change
 from fedjob_agent._offer.commands import _named_paths
-from fedjob_agent._offer.draft import absolute, draft_policy
 from fedjob_agent._offer.snapshot import take_snapshot
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
@@ -24,6 +23,7 @@ from fedjob_protocol._runtime.options import program
 from fedjob_workloads._tables.cohort import changes, source
 from fedjob_workloads._tables.cohort.program import outcome_json
 from fedjob_workloads._tables.databases import queries as databases
+from fedjob_workloads._tables.offering.draft import absolute, draft_policy
 from fedjob_workloads._tables.reading.frozen import CohortOrigin, store_cohort
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table

@@ -5,13 +5,13 @@ import pytest
 from fedjob_agent._checks.member import disclosures
 from fedjob_agent._offer.catalogue import stated_offer
 from fedjob_agent._offer.consent import described
-from fedjob_agent._offer.draft import draft_policy
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ArchitectureError, RefusedError
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.checks.local_survey import survey_here
+from fedjob_workloads._tables.offering.draft import draft_policy
 from tests.unit.client.federation.approval.hospital import SECURE, Hospital, an_analysis
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 from tests.unit.client.policy.test_site import wanted

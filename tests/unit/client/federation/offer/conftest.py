@@ -1,7 +1,6 @@
 import pytest
 
-from fedjob_agent._offer import profiles
-from fedjob_workloads._tables.offering import profiling
+from fedjob_workloads._tables.offering import profiles, profiling
 
 
 @pytest.fixture(autouse=True)

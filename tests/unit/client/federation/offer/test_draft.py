@@ -12,11 +12,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from fedjob_agent._offer.catalogue import site_offer
-from fedjob_agent._offer.draft import consent_lines, draft_policy
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_client.errors import ClientError
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._tables.summary import Question
+from fedjob_workloads._tables.offering.draft import consent_lines, draft_policy
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study, training
 
 AT = np.arange(160)
@@ -193,7 +193,7 @@ def test_files_are_read_in_another_process(tmp_path):
     Member(tmp_path)
     program = """if True:
         import sys
-        from fedjob_agent._offer.draft import draft_policy
+        from fedjob_workloads._tables.offering.draft import draft_policy
         draft = draft_policy({"patients": "rows.csv"}, "heart", approval="Ask", secure=True, code=False, settings=[])
         assert "ward: {kind: Category" in draft.text and "numpy" not in sys.modules
     """

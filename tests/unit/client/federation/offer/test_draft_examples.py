@@ -5,9 +5,9 @@ import pytest
 from fedjob_agent._dialog.options import DraftOptions
 from fedjob_agent._joining.policy_options import check_options, drafted
 from fedjob_agent._offer.catalogue import site_offer
-from fedjob_agent._offer.draft import consent_lines, with_data
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_client.errors import SettingsError
+from fedjob_workloads._tables.offering.draft import consent_lines, with_data
 from tests.unit.client.policy.example_member import BASE, COMMIT, MARKER, write_notes, write_pictures
 
 NOTE = "data.notes.text=note"

@@ -7,9 +7,9 @@ from fedjob import Job
 from fedjob._manifest.request import TablesRequest
 from fedjob_agent._offer.catalogue import site_offer
 from fedjob_agent._offer.editing import _check_fit
-from fedjob_agent._offer.profiles import read_profiles
 from fedjob_client.errors import DataError
 from fedjob_workloads._tables.drafting.proposals import with_proposals
+from fedjob_workloads._tables.offering.profiles import read_profiles
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.site.personal_columns import personal_columns
 from fedjob_workloads._tables.survey.pooling import pool

@@ -7,7 +7,6 @@ from datetime import timedelta
 import pytest
 
 from fedjob_agent._approval.desk import Desk
-from fedjob_agent._projects.forgetting import forget
 from fedjob_agent._running.jobs import SiteJobs
 from fedjob_client._policy.job_policy import under_mandate
 from fedjob_client._policy.mandate import state_name
@@ -15,6 +14,7 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._user_code.archive import digest_of, pack
 from fedjob_workloads._tables.cohort import changes, program, withdrawal
+from fedjob_workloads._tables.cohort.forgetting import forget
 from tests.unit.client.federation.approval.hospital import COLUMNS, DIGEST, SECURE, SITES, an_analysis, demand
 from tests.unit.client.federation.projects.site import NAME, PASS, a_project
 

@@ -17,14 +17,6 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_agent._offer.profiles import (
-    NPZ,
-    PROFILES,
-    QUERIES,
-    ColumnProfile,
-    FileProfile,
-    FileQuery,
-)
 from fedjob_client._datasets.downloads import local_copy, local_table
 from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.npz import read_array
@@ -45,6 +37,14 @@ from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import integral
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.media.picture_folders import list_folder
+from fedjob_workloads._tables.offering.profiles import (
+    NPZ,
+    PROFILES,
+    QUERIES,
+    ColumnProfile,
+    FileProfile,
+    FileQuery,
+)
 from fedjob_workloads._tables.reading import roles
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.formats import read_grid

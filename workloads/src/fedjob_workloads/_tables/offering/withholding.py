@@ -7,11 +7,11 @@ with the profile of its file. The owner is warned of whatever is left out. No fi
 from collections.abc import Iterator, Mapping
 
 from fedjob_agent._offer.changes import dotted_key
-from fedjob_agent._offer.profiles import ColumnProfile, FileProfile
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Kind
+from fedjob_workloads._tables.offering.profiles import ColumnProfile, FileProfile
 
 
 def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:

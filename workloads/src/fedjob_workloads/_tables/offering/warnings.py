@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_agent._offer.changes import dotted_key
-from fedjob_agent._offer.profiles import ColumnProfile, FileProfile, min_cell
 from fedjob_agent._offer.yaml_text import flow
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
@@ -23,6 +22,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
+from fedjob_workloads._tables.offering.profiles import ColumnProfile, FileProfile, min_cell
 from fedjob_workloads._tables.offering.withholding import patient_warnings
 
 

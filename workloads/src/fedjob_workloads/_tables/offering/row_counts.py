@@ -13,11 +13,11 @@ from typing import Final
 
 from pydantic import Field
 
-from fedjob_agent._offer.profiles import FileProfile, min_cell
 from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import Answer
+from fedjob_workloads._tables.offering.profiles import FileProfile, min_cell
 
 STEP: Final = 50
 

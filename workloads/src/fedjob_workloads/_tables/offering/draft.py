@@ -15,9 +15,6 @@ from typing import Any, Final
 from fedjob_agent._offer.catalogue import is_data_name, stated_offer
 from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change
 from fedjob_agent._offer.consent import described
-from fedjob_agent._offer.examples import check_named_texts, example_format, with_classes, with_trainer
-from fedjob_agent._offer.profiles import NPZ, FileProfile, read_profiles
-from fedjob_agent._offer.warnings import description, in_policy_terms
 from fedjob_agent._offer.yaml_text import Document, is_offer, rewritten
 from fedjob_agent._policy.policy_file import check_record_rules, edited_policy, parse_policy
 from fedjob_agent._state.folder import AgentFolder
@@ -40,6 +37,9 @@ from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
+from fedjob_workloads._tables.offering.examples import check_named_texts, example_format, with_classes, with_trainer
+from fedjob_workloads._tables.offering.profiles import NPZ, FileProfile, read_profiles
+from fedjob_workloads._tables.offering.warnings import description, in_policy_terms
 
 _WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 

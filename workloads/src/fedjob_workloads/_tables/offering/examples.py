@@ -10,7 +10,6 @@ from pathlib import Path, PurePath
 from typing import Final
 
 from fedjob_agent._offer.changes import Change, dotted_key
-from fedjob_agent._offer.profiles import FileProfile
 from fedjob_agent._offer.yaml_text import Document
 from fedjob_client._policy.examples import TEXT_COLUMNS
 from fedjob_client._policy.offers import EXAMPLES, declared_format, is_parquet_folder, set_parameters
@@ -18,6 +17,7 @@ from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
+from fedjob_workloads._tables.offering.profiles import FileProfile
 
 _IMAGE_SUFFIXES: Final = (
     ".jpg",
