@@ -10,6 +10,7 @@ import threading
 from pathlib import Path
 from typing import Final
 
+from fedjob_agent._offer.changes import in_policy_terms
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._files.folders import has_own_code
 from fedjob_client._policy.admission import permitted
@@ -19,7 +20,6 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, explained
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS
-from fedjob_workloads._tables.offering.warnings import in_policy_terms
 
 _FORMAT_NOTE: Final = re.compile(
     r"(?P<note>.*) \((?P<key>data\.parameters\.(?:header|subheader|footer|delimiter|encoding|decimal))\)"

@@ -167,10 +167,10 @@ def forget(
         patient: The patient's id, or several COLUMN=VALUE that fit only this patient.
         where: The site's folder.
     """
-    from fedjob_workloads._tables.cohort import forgetting
+    from fedjob_agent._projects.workload import cohorts_part
 
     with _reporting():
-        say(*forgetting.forget(where.open(), data, patient))
+        say(*cohorts_part().forget(where.open(), data, patient))
 
 
 def predict(

@@ -25,6 +25,7 @@ from fedjob_agent._joining.awaited_consent import Ask
 from fedjob_agent._joining.invitation import fingerprint, read_invitation
 from fedjob_agent._joining.policy_options import check_options, drafted
 from fedjob_agent._offer.snapshot import OfferSnapshot, take_snapshot
+from fedjob_agent._offer.workload import consent_lines
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_agent._running.loop import publish_offer
 from fedjob_agent._state.folder import AgentFolder, Enrolment, read_record, write_record
@@ -39,7 +40,6 @@ from fedjob_protocol._federation.site_api import Invitation, Join
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._tables.offering.draft import consent_lines
 
 LOST_FOLDER: Final = (
     "Warning: {site} has joined this federation before, but {folder} has no record of that. Without its earlier "

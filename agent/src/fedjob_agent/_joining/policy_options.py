@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_agent._dialog.options import DraftOptions, named_path
-from fedjob_agent._offer.changes import changed, read_change
+from fedjob_agent._offer.changes import absolute, changed, read_change
+from fedjob_agent._offer.workload import Draft, offer_part
 from fedjob_agent._offer.yaml_text import flow, is_offer
 from fedjob_agent._policy.policy_file import edited_policy, parse_policy
 from fedjob_client._policy.column_offer import by_name
@@ -19,7 +20,6 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._storage.yaml_files import read_text
-from fedjob_workloads._tables.offering.draft import Draft, absolute, draft_policy
 
 
 def drafted(options: DraftOptions, federation: str, file: Path) -> Draft:
@@ -29,7 +29,7 @@ def drafted(options: DraftOptions, federation: str, file: Path) -> Draft:
     data = dict(map(named_path, options.data))
     if len(data) < len(options.data):
         raise SettingsError("--data: two data sets have the same name; give each its own")
-    return draft_policy(
+    return offer_part().draft_policy(
         data,
         federation,
         approval=ApprovalMode(options.approval or ApprovalMode.ASK),

@@ -6,7 +6,6 @@ as it was *announced*, with the site's name for a data set. The others have it a
 
 from dataclasses import replace
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._policy.job_policy import mandate_of, trains_in_pod
 from fedjob_client._policy.offers import EXAMPLES, format_for
@@ -52,7 +51,7 @@ def _facts(site: SitePolicy, job: ClientConfig, reader: str, *, evaluates: bool)
         has_examples=reader in EXAMPLES and site.statistics is not None,
         sends_statistics=site.statistics is not None,
         consents=site_consents(site),
-        min_cell=(site.statistics or Disclosure()).min_cell,
+        min_cell=site.disclosure.min_cell,
         metrics=site.report.metrics,
         sends_error_messages=site.report.errors == "message",
         has_pod=trains_in_pod(site),

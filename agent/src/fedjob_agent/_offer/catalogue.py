@@ -4,71 +4,25 @@ The offer repeats what the policy states, without paths and recoding rules. The 
 of rows, and whether they can be read. The agent sends the offer to the hub whenever the policy or a file changes.
 """
 
-import logging
 import re
 from collections.abc import Collection, Mapping
-from pathlib import Path
 from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_agent._policy.data_files import is_absent_path
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.examples import class_names
 from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
-from fedjob_client._policy.policy import BUILT_IN, SitePolicy
+from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.method_rules import implied_algorithms
 from fedjob_protocol.wire import WORD_PATTERN
-from fedjob_workloads._tables.offering.profiles import NPZ, FileProfile, read_profiles
-from fedjob_workloads._tables.offering.row_counts import published_rows
-from fedjob_workloads._tables.offering.withholding import patient_warnings, without_personal_values
 
 MAX_OFFER_BYTES: Final = 1_000_000
 """A hub, like nginx, takes requests of up to 1 MiB."""
-
-_log = logging.getLogger(__name__)
-
-
-def site_offer(policy: SitePolicy, state_dir: Path, *, is_sent: bool = True) -> SiteOffer:
-    """Return the offer. It blocks while the rows are counted; raises `SettingsError`.
-
-    Only an offer that ``is_sent`` makes the site remember its numbers of rows, which later offers then keep to.
-    """
-    profiles = _counted(policy)
-    for name, profile in profiles.items():
-        if profile.problem:
-            _log.warning("cannot count the rows of %s: %s", name, profile.problem)
-        for warning in patient_warnings(policy, name, profile):
-            _log.warning("%s: %s", name, warning)
-    rows = published_rows(policy, profiles, state_dir, remembers=is_sent)
-    offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
-    return without_personal_values(offer, profiles)
-
-
-def _counted(policy: SitePolicy) -> dict[str, FileProfile]:
-    profiles = read_profiles(policy, policy.data, only_counts=True)
-    if len(profiles) > 1 and all(profile.problem for profile in profiles.values()):
-        # One file may have crashed the process that read them all, so each gets a process of its own.
-        return {name: read_profiles(policy, [name], only_counts=True)[name] for name in profiles}
-    return profiles
-
-
-def unavailable_data(policy: SitePolicy, profiles: Mapping[str, FileProfile]) -> set[str]:
-    """Return the names of the data sets whose files are absent or cannot be read."""
-    names = {name for name, entry in policy.data.items() if is_absent_path(entry.path)}
-    allows_custom_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
-    for name, profile in profiles.items():
-        # A custom trainer may read an npz file that lacks the arrays that our reader expects.
-        may_have_other_arrays = allows_custom_trainer and declared_format(policy, name) == NPZ
-        # One row can make a file unreadable, and under differential privacy no single row may show.
-        has_record_privacy = name in policy.require.record_privacy
-        if profile.problem and not may_have_other_arrays and not has_record_privacy:
-            names.add(name)
-    return names
 
 
 def stated_offer(policy: SitePolicy, rows: Mapping[str, int], *, unavailable: Collection[str] = ()) -> SiteOffer:

@@ -8,13 +8,17 @@ import json
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from os.path import expanduser
+from pathlib import Path
 from typing import Any, Final
 
 from fedjob_agent._offer.yaml_text import Document, comments, is_offer
 from fedjob_agent._policy.policy_file import parse_policy
+from fedjob_client._datasets.database_urls import source_problem
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.connection_strings import without_password
+from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._tables.keys import name_key
 
 _PART: Final = r'"(?:[^"\\]|\\.)*"|[^."=]+'
@@ -40,6 +44,12 @@ def dotted_key(*path: str) -> str:
     """Join a path into the key that a person would type, with quotes around unusual names."""
     parts = [name if re.fullmatch(r"[-\w]+", name) else json.dumps(name, ensure_ascii=False) for name in path]
     return ".".join(parts)
+
+
+def in_policy_terms(message: str, name: str) -> str:
+    """Return a message of the reader with the keys of a policy instead of those of a manifest."""
+    prefix = f"{dotted_key('data', name)}."
+    return message.replace("spec.data.parameters.", "data.parameters.").replace("data.parameters.", prefix)
 
 
 def read_change(text: str) -> Change:
@@ -103,3 +113,31 @@ def _changed(mapping: Any, change: Change, depth: int) -> Document:
     else:
         copy[key] = change.value
     return copy
+
+
+def absolute(change: Change) -> Change:
+    """Make the files in a change absolute. They are typed in the current folder, but the policy is in another."""
+    match change.path:
+        case ("bases", *below):
+            return Change(change.path, _with_folders(change.value, is_folder=bool(below)))
+        case ("data", _, field) if field in ("path", *TEST_PATHS):
+            if field == "path" and isinstance(change.value, str) and (problem := source_problem(change.value)):
+                raise SettingsError(f"{change.key}: {problem}")
+            is_local_file = isinstance(change.value, str) and not url_parts(change.value)
+            return Change(change.path, _absolute_path(change.value)) if is_local_file else change
+        case _:
+            return change
+
+
+def _absolute_path(path: str) -> str:
+    return str(Path(expanduser(path)).absolute())  # noqa: PTH111 - never raises
+
+
+def _with_folders(value: Any, *, is_folder: bool) -> Any:
+    """Make the folders of pretrained models absolute. ``bases`` has plain names, and mappings of names to folders."""
+    if isinstance(value, list):
+        return [_with_folders(item, is_folder=False) for item in value]
+    if isinstance(value, dict):
+        return {name: _with_folders(item, is_folder=True) for name, item in value.items()}
+    is_path = is_folder and isinstance(value, str) and value
+    return _absolute_path(value) if is_path else value

@@ -44,9 +44,8 @@ def offer(
         output: With json, print the message that the hub gets.
         where: The site's folder.
     """
-    from fedjob_agent._offer.catalogue import site_offer
     from fedjob_agent._offer.editing import PolicyEditor
-    from fedjob_workloads._tables.offering.draft import consent_lines
+    from fedjob_agent._offer.workload import consent_lines, offer_part
 
     with _reporting():
         folder = where.open()
@@ -62,7 +61,8 @@ def offer(
             as_typed = [*(f"--data {option}" for option in data), *settings]  # for the audit log
             say(*editor.store(draft.text, as_typed))
         elif output == "json":
-            say(site_offer(folder.policy(), folder.state_dir, is_sent=False).model_dump_json(by_alias=True))
+            offered = offer_part().site_offer(folder.policy(), folder.state_dir, is_sent=False)
+            say(offered.model_dump_json(by_alias=True))
         else:
             say(*consent_lines(folder.policy(), folder.state_dir), f"The policy is {folder.policy_file}")
 

@@ -1,33 +1,22 @@
 """Tell a site's owner what the coordinator sees of the site's policy, which columns stay hidden, and what to check.
 
 ``fedjob-client join`` prints this before the owner agrees to a policy, and ``fedjob-client offer`` at any time. The
-first section is built from the very offer that goes into the catalogue. The others come from profiles, which never
-leave the site.
+first section is built from the very offer that goes into the catalogue. The others never leave the site.
 """
 
 import os
-import shlex
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from pathlib import Path
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-from fedjob_agent._offer.catalogue import stated_offer, unavailable_data
-from fedjob_agent._offer.changes import dotted_key
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.placement import pod_warnings
-from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.offers import EXAMPLES
 from fedjob_client._policy.pod_settings import read_pod_settings
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.column_terms import CONTENTS
-from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import printable
-from fedjob_workloads._tables.offering.profiles import FileProfile
-from fedjob_workloads._tables.offering.row_counts import published_rows
-from fedjob_workloads._tables.offering.warnings import DataWarnings, in_policy_terms
-from fedjob_workloads._tables.offering.withholding import without_personal_values
 
 _CONSENTS: Final = {
     "allowSmallGroups": "use groups so small that single rows can show",
@@ -39,15 +28,13 @@ _CONSENTS: Final = {
 
 
 def described(
-    policy: SitePolicy, profiles: Mapping[str, FileProfile], state_dir: Path | None, command: Callable[[str], str]
+    policy: SitePolicy, offer: SiteOffer, left_out: Iterable[str] = (), warnings: Iterable[str] = ()
 ) -> list[str]:
-    """Return the lines for the owner. ``command`` turns a quoted ``KEY=VALUE`` into the words that apply it."""
-    rows = published_rows(policy, profiles, state_dir)
-    offer = stated_offer(policy, rows, unavailable=unavailable_data(policy, profiles))
+    """Return the lines for the owner, given those on the hidden columns and on the faults of the site's files."""
     sections = {
-        "The coordinator sees:": _seen(without_personal_values(offer, profiles)),
-        "Left out, and hidden from the coordinator and from jobs:": _left_out(policy, profiles, command),
-        "Please check (this stays at your site):": _warnings(policy, profiles, command),
+        "The coordinator sees:": _seen(offer),
+        "Left out, and hidden from the coordinator and from jobs:": left_out,
+        "Please check (this stays at your site):": [*warnings, *_warnings(policy)],
     }
     lines = []
     for title, section in sections.items():
@@ -56,10 +43,7 @@ def described(
     return lines
 
 
-def _warnings(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
-    for name in policy.data:
-        for line in DataWarnings(policy, name, command).of(profiles.get(name)):
-            yield f"{name}: {line}"
+def _warnings(policy: SitePolicy) -> Iterator[str]:
     if pods := read_pod_settings(os.environ):
         yield from pod_warnings(pods, policy)
     for project in policy.statistics.allow_overlap_with if policy.statistics else ():
@@ -125,24 +109,3 @@ def _content(column: OfferedColumn) -> str:
     if column.categories:
         text += f": {_listed(column.categories)}"
     return text
-
-
-def _left_out(policy: SitePolicy, profiles: Mapping[str, FileProfile], command: Callable[[str], str]) -> Iterator[str]:
-    """Yield a line for each column of the files that the policy does not offer, with the reason."""
-    for name, profile in profiles.items():
-        offered = column_terms(policy, name)
-        if not offered:  # the policy lists no columns, so jobs see all
-            continue
-        hidden = [column for key, column in profile.columns.items() if key not in offered]
-        for column in hidden:
-            if column.kind is None:
-                reason = f"cannot be read: {in_policy_terms(column.problem or '', name)}"
-            elif column.caution:  # such as "seems to have names"
-                key = dotted_key("data", name, "offer", column.name, "kind")
-                setting = shlex.quote(f"{key}={column.kind}")
-                reason = f"{column.caution}; to offer it: {command(setting)}"
-            elif column.kind in (Kind.NUMBER, Kind.CATEGORY):
-                reason = "is not offered"
-            else:
-                reason = f"has {CONTENTS[column.kind]}"
-            yield f"{name}: {column.name!r} {reason}"

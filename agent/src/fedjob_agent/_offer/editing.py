@@ -1,34 +1,32 @@
 """Change the policy of a site that has joined a federation, for ``fedjob-client set`` and ``offer --data``.
 
-The editor refuses changes that would make every job fail, or that offer more than they seem to. It checks them against
-profiles. Then it writes a line to the audit log and replaces the file, which the running agent notices.
+The editor refuses changes that would make every job fail, or that offer more than they seem to. Then it
+writes a line to the audit log and replaces the file, which the running agent notices.
 
 Each offered column may state its ``categories``, and have a rule that recodes it.
 """
 
 import errno
 import os
-import shlex
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change, read_removal
-from fedjob_agent._offer.yaml_text import comments, is_offer, rewritten
+from fedjob_agent._offer.catalogue import stated_offer
+from fedjob_agent._offer.changes import Change, absolute, changed, dotted_key, read_change, read_removal
+from fedjob_agent._offer.workload import Draft, offer_part
+from fedjob_agent._offer.yaml_text import Document, comments, is_offer, rewritten
 from fedjob_agent._policy.listed import TRUST_WARNING
-from fedjob_agent._policy.policy_file import read_document
+from fedjob_agent._policy.policy_file import check_record_rules, edited_policy, parse_policy, read_document
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import ClientError, DataError, SettingsError
+from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.keys import name_key, value_key
-from fedjob_protocol.wire import printable
-from fedjob_workloads._tables.offering.draft import Draft, absolute, check_data_names, checked, with_data
-from fedjob_workloads._tables.offering.profiles import FileProfile, read_profiles
-from fedjob_workloads._tables.offering.warnings import DataWarnings, in_policy_terms
 
 
 class PolicyEditor:
@@ -47,7 +45,7 @@ class PolicyEditor:
             move = self._set_command(f"data.{name}.path=FILE")
             remove = self._set_command(f"--unset data.{name}")
             raise SettingsError(f"{name} is offered already; run `{move}`, or for a new draft first `{remove}`")
-        return with_data(self._text, self._file, self._federation, data, settings, self._folder.state_dir)
+        return offer_part().with_data(self._text, self._file, self._federation, data, settings, self._folder.state_dir)
 
     def set(self, settings: Sequence[str], unset: Sequence[str] = ()) -> list[str]:
         """Remove some keys, apply some ``KEY=VALUE``, and return the lines for the owner."""
@@ -62,17 +60,7 @@ class PolicyEditor:
             policy = checked(text, self._file, self._federation)
         _check_stays_listed(policy, changes)
         check_data_names(policy, self._document, changes)
-        names = [name for name in policy.data if any(_affects(change, name) for change in changes)]
-        profiles = read_profiles(policy, names)
-        data_changes = [change for change in changes if change.path[0] == "data"]
-        for name in names:
-            if any(_affects(change, name) for change in data_changes):
-                _check_fit(policy, name, profiles.get(name))
-
-        warnings = []
-        for name in names:
-            lines = DataWarnings(policy, name, self._set_command).of(profiles.get(name))
-            warnings += [printable(f"{name}: {line}") for line in lines]
+        warnings = offer_part().check_changes(policy, changes, self._set_command)
         warnings += _kept_units(policy, changes)
         if policy.trust_researchers and any(change.path == ("trustResearchers",) for change in changes):
             warnings.append(TRUST_WARNING)
@@ -126,6 +114,31 @@ class PolicyEditor:
         return lines
 
 
+def checked(text: str, file: Path, federation: str) -> SitePolicy:
+    """Return the policy of a text; raise `SettingsError` if an agent could not use it."""
+    if len(text.encode()) > MAX_BYTES:
+        raise SettingsError(f"the policy would be larger than {MAX_BYTES:,} bytes; offer fewer columns with categories")
+    policy = edited_policy(parse_policy(text), file)
+    check_record_rules(policy)
+    if (rule := policy.require.federation_rule) and rule.federation != federation:
+        raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
+    stated_offer(policy, rows={})  # raises if it does not fit into the catalogue
+    return policy
+
+
+def check_data_names(policy: SitePolicy, before: Document | None, changes: Iterable[Change]) -> None:
+    """Raise `SettingsError` if a setting has created a data set without a file, as a misspelt name does."""
+    within_entries = [change for change in changes if change.path[0] == "data" and len(change.path) > 2]
+    names = {change.path[1] for change in within_entries}
+    for name in names & policy.data.keys():
+        entry = policy.data[name]
+        if entry.path or entry.name:  # a format alone will do, as for synthetic data
+            continue
+        earlier_names = (before or {}).get("data") or ()
+        if name not in earlier_names:
+            raise SettingsError(f"a setting names the data set {name!r}, which has no file; correct the name")
+
+
 def _replace(file: Path, text: str) -> None:
     """Replace a file, and keep its owner and mode, since the agent may run as another user."""
     before = file.stat()
@@ -134,11 +147,6 @@ def _replace(file: Path, text: str) -> None:
     if sys.platform != "win32":
         with suppress(PermissionError):
             os.chown(file, before.st_uid, before.st_gid)
-
-
-def _affects(change: Change, name: str) -> bool:
-    """Return whether a change can alter a data set's profile: one of all ``data``, of its entry, or of ``minCell``."""
-    return change.path[:2] in (("data",), ("data", name), ("statistics", "minCell"))
 
 
 def _check_stays_listed(policy: SitePolicy, changes: Iterable[Change]) -> None:
@@ -151,35 +159,6 @@ def _check_stays_listed(policy: SitePolicy, changes: Iterable[Change]) -> None:
         if entry is not None and not entry.offer:
             remedy = f"to withdraw the data set, use --unset {dotted_key('data', data_name)}"
             raise SettingsError(f"without {change.key}, jobs could use all columns; {remedy}")
-
-
-def _check_fit(policy: SitePolicy, name: str, profile: FileProfile | None) -> None:
-    """Refuse a policy with which every job on a data set would fail, as after a misspelt name."""
-    if profile is None:
-        return
-    if profile.problem:
-        raise DataError(f"nothing was changed: {in_policy_terms(profile.problem, name)}")
-    if not profile.columns:  # only tables list theirs
-        return
-    entry = policy.data[name]
-    parameters = entry.model_extra or {}
-    named = [*entry.offer, *parameters.get("ignore", ())]
-    if lacking := sorted({*map(name_key, named)} - profile.columns.keys()):
-        _check_not_renamed(policy, name, profile, lacking[0])
-        remedy = "correct the name, or in the same command set its `from` or --unset it"
-        raise DataError(f"nothing was changed: the file of {name} has no column {lacking[0]!r}; {remedy}")
-
-
-def _check_not_renamed(policy: SitePolicy, name: str, profile: FileProfile, key: str) -> None:
-    """Refuse an entry of ``offer`` or ``ignore`` that has the old name of a renamed column."""
-    renamed = [column for column in profile.columns.values() if name_key(column.former_name) == key]
-    if not renamed:
-        return
-    remedy = f"remove the old name from {dotted_key('data', name, 'ignore')}"
-    for offered in policy.data[name].offer:
-        if name_key(offered) == key:
-            remedy = f"add --unset {shlex.quote(dotted_key('data', name, 'offer', offered))}"
-    raise DataError(f"nothing was changed: column {key!r} is renamed to {renamed[0].name!r} by `from`; {remedy}")
 
 
 def _columns_with(policy: SitePolicy, changes: Iterable[Change], *fields: str) -> dict[tuple[str, ...], ColumnOffer]:

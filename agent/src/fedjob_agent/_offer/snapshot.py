@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.workload import offer_part
 from fedjob_agent._policy.data_files import data_version
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._federation.catalogue import SiteOffer
@@ -43,7 +43,7 @@ def data_versions(policy: SitePolicy) -> dict[str, str]:
 def take_snapshot(policy: SitePolicy, state_dir: Path, previous: OfferSnapshot | None = None) -> OfferSnapshot:
     """Make the offer to send; raise `SettingsError`."""
     versions = data_versions(policy)  # first, so that a change during the reading is noticed later
-    offer = site_offer(policy, state_dir)
+    offer = offer_part().site_offer(policy, state_dir)
     lacks_data = any(data.is_unavailable for data in offer.data.values())
     retry_seconds = 0.0
     if lacks_data:  # a database may be back soon, so the pause begins short and doubles

@@ -13,10 +13,10 @@ from fedjob_agent._page.notifications import send_test
 from fedjob_agent._page.screens import job_screen, project_screen, screen_version
 from fedjob_agent._page.views import job_record
 from fedjob_agent._projects.records import ProjectStore
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._tables.cohort.forgetting import forget
 
 
 def _confirm_keys(folder: AgentFolder, form: Fields) -> list[str]:
@@ -83,7 +83,7 @@ def _readmit(folder: AgentFolder, form: Fields) -> list[str]:
 def _forget(folder: AgentFolder, form: Fields) -> list[str]:
     _require_tick(form)
     patient = [line.strip() for line in form["patient"].splitlines() if line.strip()]
-    return forget(folder, form["data"], patient)
+    return cohorts_part().forget(folder, form["data"], patient)
 
 
 def _require_same_screen(screen: Screen, form: Fields) -> None:

@@ -1,21 +1,32 @@
-"""Read the state of a project's cohort, and of its *history*, the record of its analyses.
+"""Keep the state of a project's cohort, and of its *history*, the record of its analyses.
 
 Either can pause the project: the cohort if a patient's withdrawal cannot be hidden, and the history if earlier analyses
-no longer pass on the remaining rows. No row is read here. Functions raise `RefusedError` if a file is damaged.
+no longer pass on the remaining rows. No row is read here. Functions raise `ClientError` if a file is damaged.
 """
 
 from collections.abc import Iterator
 from pathlib import Path
+from zipfile import ZipFile
 
 from filelock import FileLock
 
 from fedjob_agent._projects.records import RECORD_FILE
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy import project_history
-from fedjob_client._policy.cohort_state import COHORT_FILE, FORGOTTEN_FILE, is_removing_patient, read_state
+from fedjob_client._policy.cohort_state import (
+    COHORT_FILE,
+    FORGOTTEN_FILE,
+    STATE_ENTRY,
+    changing,
+    is_removing_patient,
+    opened_cohort,
+    read_forgotten,
+    read_state,
+    write_forgotten,
+)
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError
-from fedjob_workloads._tables.cohort.changes import report_removals
+from fedjob_protocol._storage.durable import replacing
 
 
 def cohort_version(folder: AgentFolder, name: str) -> int | None:
@@ -55,12 +66,34 @@ def facts(folder: AgentFolder, name: str) -> Iterator[str]:
 
 
 def audit_removals(folder: AgentFolder) -> None:
-    """Write a line for each patient who was removed from a cohort, also by a command that was interrupted."""
+    """Write a line for each patient who was removed from a cohort. A crash can repeat a line, but not lose one."""
+    if read_forgotten(folder.projects).unaudited:
+        with changing(folder.projects):
+            forgotten = read_forgotten(folder.projects)
+            for name in forgotten.unaudited:
+                folder.audit("federation", project=name, analysis={"event": "patient removed"})
+            write_forgotten(folder.projects, forgotten, unaudited=())
 
-    def audit(name: str) -> None:
-        folder.audit("federation", project=name, analysis={"event": "patient removed"})
 
-    report_removals(folder.projects, audit)
+def resume(project_folder: Path) -> None:
+    """Let a paused cohort serve analyses again."""
+    with changing(project_folder.parent):
+        state = read_state(project_folder)
+        if state is None or state.paused is None:
+            return
+        with opened_cohort(project_folder) as (archive, _):
+            entries = {name: archive.read(name) for name in archive.namelist()}
+        entries[STATE_ENTRY] = state.model_copy(update={"paused": None}).model_dump_json(by_alias=True).encode()
+        with replacing(project_folder / COHORT_FILE) as stream, ZipFile(stream, "w") as archive:
+            for name, content in entries.items():
+                archive.writestr(name, content)
+
+
+def delete(project_folder: Path) -> None:
+    """Delete a project's cohort, if it has one."""
+    if any(project_folder.glob(f"{COHORT_FILE}*")):
+        with changing(project_folder.parent):
+            (project_folder / COHORT_FILE).unlink(missing_ok=True)
 
 
 def freezing_lock(folder: AgentFolder, name: str) -> FileLock:

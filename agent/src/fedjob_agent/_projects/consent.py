@@ -21,7 +21,7 @@ from fedjob_protocol._registry.workloads import load_part
 
 def described(project: Project, policy: SitePolicy, federation: Iterable[str]) -> list[Section]:
     """Describe a project, given the names of all sites of the ``federation``."""
-    limits = policy.statistics or Disclosure()
+    limits = policy.disclosure
     left_out = [name for name in federation if name not in project.sites]
     return [
         *section("Who asks, and why", _askers(project)),

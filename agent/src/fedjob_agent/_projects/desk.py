@@ -16,6 +16,7 @@ from fedjob_agent._projects.ending import enforce_end
 from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_agent._projects.verdicts import decision_on
 from fedjob_agent._projects.warnings import other_sites_with_overlap, project_warnings
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.policy import SitePolicy
@@ -23,7 +24,6 @@ from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import Project, ProjectDecision, ProjectNotice
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._tables.cohort.changes import finish_withdrawals
 
 
 class ProjectDesk:
@@ -142,7 +142,8 @@ def delete_ended(folder: AgentFolder, status: StatusLog) -> None:
     for name in store.names():
         with status.attempt(f"cannot check the end of project {name}"):
             enforce_end(store, name)
-    finish_withdrawals(folder.projects)
+    with status.attempt("cannot remove a patient who has withdrawn"):
+        cohorts_part().finish_withdrawals(folder.projects)
     audit_removals(folder)
 
 

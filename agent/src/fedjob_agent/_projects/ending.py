@@ -7,10 +7,9 @@ from contextlib import suppress
 
 from filelock import Timeout
 
-from fedjob_agent._projects.cohorts import freezing_lock, has_rows
+from fedjob_agent._projects.cohorts import delete, freezing_lock, has_rows
 from fedjob_agent._projects.records import ProjectRecord, ProjectStore
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._tables.cohort import changes
 
 
 def enforce_end(store: ProjectStore, name: str) -> None:
@@ -22,7 +21,7 @@ def enforce_end(store: ProjectStore, name: str) -> None:
     with suppress(Timeout), freezing_lock(folder, name).acquire(timeout=0):
         record = store.read(name)
         if record and not _covers_rows(record) and has_rows(folder, name):
-            changes.delete(folder.project_folder(name))
+            delete(folder.project_folder(name))
             event = {"event": "cohort deleted", "cause": record.ending or "its approval was not finished"}
             folder.audit("federation", project=name, analysis=event)
 

@@ -24,6 +24,7 @@ from fedjob_agent._projects.records import (
 )
 from fedjob_agent._projects.verdicts import decision_on, obstacle_to_approval
 from fedjob_agent._projects.warnings import project_warnings
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
@@ -31,7 +32,6 @@ from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._tables.cohort.changes import delete, freeze, resume
 
 
 class ProjectReview:
@@ -183,10 +183,10 @@ class ProjectReview:
         assert project is not None
         path = self._folder.project_folder(name)
         if before.approval is None:  # an interrupted approval may have left the rows of another revision
-            delete(path)
+            cohorts.delete(path)
         version = cohorts.cohort_version(self._folder, name)
         try:
-            cohort = freeze(policy, project, path, self._folder.state_dir)
+            cohort = cohorts_part().freeze(policy, project, path, self._folder.state_dir)
         except ClientError:
             with self._changing(name) as record:
                 if cohorts.cohort_version(self._folder, name) == version:  # the approved revision goes on
@@ -205,7 +205,7 @@ class ProjectReview:
         if reading.pause and cohorts.pause_of(self._folder, name) == reading.pause:
             path = self._folder.project_folder(name)
             ProjectHistory(path).renew()
-            resume(path)
+            cohorts.resume(path)
 
     def _reading(self, record: ProjectRecord) -> ProjectReading:
         is_running = record.approval is not None and record.end_at(utc_now()) is None

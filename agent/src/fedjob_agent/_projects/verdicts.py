@@ -14,6 +14,7 @@ from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.cohort_state import CohortDefinition, definition_of
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.refusal import TABLES, lacking_tables
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._federation.entry_problems import entry_problems
@@ -21,6 +22,7 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import MAX_RESEARCHERS, Project, ProjectDecision
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.workloads import is_installed
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -160,6 +162,8 @@ def _offer_objections(project: Project, policy: SitePolicy) -> Iterator[str]:
     if data not in policy.data:
         yield f"data: the site does not offer {data}; ask it to, or propose a project with other data"
         return
+    if not is_installed(TABLES):
+        yield str(lacking_tables("project", "guard a cohort"))
     offered = column_terms(policy, data)
     if not offered or policy.statistics is None:
         yield f"offer: a project needs `statistics` and the columns of {data} in the site's policy"

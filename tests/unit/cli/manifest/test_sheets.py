@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_workloads._tables.offering.warnings import in_policy_terms
+from fedjob_agent._offer.changes import in_policy_terms
 from tests.integration.steering import invoke
 from tests.unit.client.datasets.test_reading import workbook
 

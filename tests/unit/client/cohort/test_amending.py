@@ -5,8 +5,8 @@ from datetime import date
 import numpy as np
 import pytest
 
+from fedjob_agent._projects.cohorts import delete
 from fedjob_client.errors import DataError
-from fedjob_workloads._tables.cohort import changes
 from tests.unit.client.cohort.clinic import COLUMNS, LATER, Clinic, patients
 from tests.unit.client.cohort.test_freezing import read
 
@@ -131,5 +131,5 @@ def test_a_new_rule_of_the_policy_applies_only_before_any_sum(tmp_path):
 
 def test_a_lost_cohort_is_not_frozen_again(tmp_path):
     clinic = in_use(tmp_path)
-    changes.delete(clinic.projects / "risk")
+    delete(clinic.projects / "risk")
     assert_refused(clinic, "is gone")

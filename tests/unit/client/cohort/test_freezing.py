@@ -7,10 +7,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedjob_agent._projects.cohorts import delete
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.cohort_state import COHORT_FILE, check_cohort, read_state
 from fedjob_client.errors import DataError, RefusedError
-from fedjob_workloads._tables.cohort import changes
 from fedjob_workloads._tables.cohort.missing_shares import rounded_share
 from fedjob_workloads._tables.cohort.orders import source_of
 from fedjob_workloads._tables.cohort.source import SourceTable
@@ -122,7 +122,7 @@ def test_a_damaged_or_deleted_cohort_is_refused(tmp_path):
         file.write_bytes(damaged)
         with pytest.raises(RefusedError, match="damaged"):
             read(clinic)
-    changes.delete(file.parent)
+    delete(file.parent)
     with pytest.raises(RefusedError, match="no cohort"):
         check_cohort(file.parent, 1)
 

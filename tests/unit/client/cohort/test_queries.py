@@ -11,11 +11,10 @@ import yaml
 
 import fedjob
 from fedjob_agent._dialog.options import named_path
-from fedjob_agent._offer import catalogue
-from fedjob_agent._offer.catalogue import site_offer
-from fedjob_agent._offer.changes import read_change
+from fedjob_agent._offer.changes import absolute, read_change
 from fedjob_agent._offer.commands import _named_paths
 from fedjob_agent._offer.snapshot import take_snapshot
+from fedjob_agent._offer.workload import offer_part
 from fedjob_client._datasets.database_urls import untyped_twin
 from fedjob_client._datasets.downloads import local_table
 from fedjob_client.errors import DataError, SettingsError, StoreUnreachableError
@@ -23,7 +22,7 @@ from fedjob_protocol._runtime.options import program
 from fedjob_workloads._tables.cohort import changes, source
 from fedjob_workloads._tables.cohort.program import outcome_json
 from fedjob_workloads._tables.databases import queries as databases
-from fedjob_workloads._tables.offering.draft import absolute, draft_policy
+from fedjob_workloads._tables.offering.draft import draft_policy
 from fedjob_workloads._tables.reading.frozen import CohortOrigin, store_cohort
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
 from fedjob_workloads._tables.reading.reader import read_table
@@ -61,7 +60,7 @@ def test_draft_catalogue_and_cohort_are_those_of_the_file(tmp_path, database):
         clinic.offer(**entry)
         state = clinic.freeze(name, columns=(*COLUMNS, "pulse"))
         values = [column.values.tobytes() for column in clinic.cohort(name).table.columns.values()]
-        found.append((state, values, site_offer(clinic.policy, clinic.state, is_sent=False)))
+        found.append((state, values, offer_part().site_offer(clinic.policy, clinic.state, is_sent=False)))
     assert found[0] == found[1]
     assert [removal.rows for removal in clinic.forget("zebra-1-7").values()] == [1, 1]
 
@@ -271,7 +270,7 @@ def test_a_locked_database_is_an_outage(database, monkeypatch):
 
 def test_unavailable_data_are_read_again_after_a_growing_pause(tmp_path, monkeypatch):
     clinic = Clinic(tmp_path, path="absent.db", query=ALL)
-    monkeypatch.setattr(catalogue, "read_profiles", lambda *_, **__: {})
+    monkeypatch.setattr("fedjob_workloads._tables.offer.read_profiles", lambda *_, **__: {})
     snapshots = [None]
     for _ in range(8):
         snapshots.append(take_snapshot(clinic.policy, clinic.state, snapshots[-1]))

@@ -7,6 +7,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from fedjob_agent._projects.cohorts import resume
 from fedjob_client._policy.cohort_state import COHORT_FILE, check_cohort
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_workloads._tables.cohort import changes
@@ -125,7 +126,7 @@ def test_if_nothing_hides_it_the_patient_goes_and_the_project_pauses(tmp_path):
     assert clinic.forget(ID)["risk"].is_paused
     with pytest.raises(RefusedError, match="paused"):
         check_cohort(clinic.projects / "risk", 2)
-    changes.resume(clinic.projects / "risk")
+    resume(clinic.projects / "risk")
     check_cohort(clinic.projects / "risk", 2)
     assert_gone(clinic)
 

@@ -76,7 +76,9 @@ def test_a_drafted_policy_lists_trees_only_on_request(tmp_path):
     draft = draft_policy({"patients": tmp_path / "rows.csv"}, "heart", **options)
     assert not any("trees" in line or "Boosting" in line for line in draft.consent)
     assert "Boosting" in stated_offer(member.site, {}).algorithms
-    assert any("can show single rows (builtin:trees" in line for line in described(member.site, {}, None, str))
+    assert any(
+        "can show single rows (builtin:trees" in line for line in described(member.site, stated_offer(member.site, {}))
+    )
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 The cohort is one zip file in the project's folder, which is only ever replaced as a whole. Its state is one entry, and
 has no cell of the data. Beside the folders of all projects lies the list of patients who have withdrawn.
 
-This module must not import NumPy, since the site's policy and its agent import it.
+A site reads these formats, and deletes a cohort, also without the code of tables.
 """
 
 import json
@@ -13,9 +13,10 @@ from pathlib import Path
 from typing import Final
 from zipfile import BadZipFile, ZipFile
 
+from filelock import FileLock
 from pydantic import Field
 
-from fedjob_client.errors import RefusedError
+from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._federation.projects import Proposal
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.durable import write_durably
@@ -26,6 +27,7 @@ COHORT_FILE: Final = "cohort.frozen"
 STATE_ENTRY: Final = "state.json"
 FORGOTTEN_FILE: Final = "forgotten.json"
 FORMAT: Final = 1
+CHANGE_SECONDS: Final = 1800.0
 
 
 class CohortFlow(Answer):
@@ -153,6 +155,20 @@ def read_forgotten(projects: Path) -> Forgotten:
     except (OSError, ValueError):
         problem = f"the site's list of withdrawn patients, {FORGOTTEN_FILE}, cannot be read"
         raise RefusedError(f"project: {problem}; check its permissions, or restore it") from None
+
+
+@contextmanager
+def changing(projects: Path) -> Iterator[None]:
+    """Hold the lock of all cohorts, and turn an `OSError` into a `DataError`."""
+    try:
+        projects.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with FileLock(projects / "cohorts.lock", timeout=CHANGE_SECONDS):
+            for leftover in projects.glob(f"*/{COHORT_FILE}.new"):  # a killed change has left rows there
+                leftover.unlink()
+            yield
+    except OSError as error:
+        remedy = "check its disk and permissions, and try again"
+        raise DataError(f"the cohorts in {projects} cannot be changed: {error.strerror or error}; {remedy}") from None
 
 
 def write_forgotten(projects: Path, forgotten: Forgotten, **changes: object) -> None:

@@ -8,7 +8,6 @@ because a job may see those in an answer or an error message.
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.offers import OUTCOME, declared_format, set_parameters
 from fedjob_client._policy.policy import SiteData, SitePolicy
@@ -22,7 +21,7 @@ from fedjob_protocol._tables.summary import TABLE, Kind
 def column_terms(site: SitePolicy, name: str) -> dict[str, ColumnTerms]:
     """Return what the policy states about the columns of a data set, by their keys."""
     entry = site.data[name]
-    min_cell = (site.statistics or Disclosure()).min_cell
+    min_cell = site.disclosure.min_cell
     listed = listed_kinds(entry) if entry.offer else {}
     return {
         name_key(column): offer.terms(listed.get(name_key(column)), min_cell) for column, offer in entry.offer.items()

@@ -8,7 +8,6 @@ job. A job's parameters may be guesses about the rows, so the reader must not co
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.cohort_state import COHORT_FILE, definition_of, read_state
@@ -31,11 +30,13 @@ from fedjob_client._policy.offers import (
     table_parameters,
 )
 from fedjob_client._policy.policy import SitePolicy, query_of
+from fedjob_client._policy.refusal import TABLES, lacking_tables
 from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._policy.workload import MAX_GENERATED_BYTES
 from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._registry.workloads import is_installed
 from fedjob_protocol._storage.object_urls import TEST_PATHS
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import TABLE, Outcome
@@ -160,6 +161,9 @@ def _example_data(site: SitePolicy, wanted: ClientConfig, reader: str) -> DataCo
 
 
 def _offer(site: SitePolicy, wanted: ClientConfig) -> Offer:
+    """Return a job's terms. Only the code of tables enforces them, so without it the site refuses the job."""
+    if not is_installed(TABLES):
+        raise lacking_tables("data", f"check the rows of {wanted.data.name}")
     return site_offer_terms(site, wanted.data.name, wanted)
 
 
@@ -208,7 +212,7 @@ def _min_cell(site: SitePolicy, name: str) -> int:
     """Return the fewest patients that a class or category of a data set must have; 1 is no limit."""
     if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
         return 1
-    limits = site.statistics or Disclosure()
+    limits = site.disclosure
     return 1 if limits.allow_small_groups else limits.min_cell
 
 

@@ -281,6 +281,11 @@ class SitePolicy(Message):
         """True for a site without a policy file. A client without data or trainers of its own is no site."""
         return not self.is_complete and bool(self.data or self.trainers)
 
+    @property
+    def disclosure(self) -> Disclosure:
+        """The limits on what leaves the site. The defaults hold also for a policy without ``statistics``."""
+        return self.statistics or Disclosure()
+
     def shown(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """Return the metrics that the server may learn."""
         allowed = self.report.metrics

@@ -4,7 +4,6 @@ The coordinator builds the same structure from what the sites have published, to
 those rules do not take the policy itself.
 """
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.job_policy import demands_secure_sums
 from fedjob_client._policy.offers import data_terms
 from fedjob_client._policy.policy import SitePolicy
@@ -38,7 +37,7 @@ def training_limits(site: SitePolicy) -> TrainingLimits:
 
 def site_consents(site: SitePolicy) -> Consents:
     """Return the fields ``statistics.allow…`` of a policy, with their defaults."""
-    statistics = site.statistics or Disclosure()  # the defaults
+    statistics = site.disclosure
     return Consents(
         small_groups=statistics.allow_small_groups,
         event_times=statistics.allow_event_times,

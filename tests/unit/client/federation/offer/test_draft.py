@@ -11,12 +11,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.workload import consent_lines, offer_part
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_client.errors import ClientError
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._tables.summary import Question
-from fedjob_workloads._tables.offering.draft import consent_lines, draft_policy
+from fedjob_workloads._tables.offering.draft import draft_policy
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study, training
 
 AT = np.arange(160)
@@ -35,7 +35,7 @@ class Drafted(Member):
 
     @property
     def offer(self):
-        return site_offer(self.site, self.folder / "state")
+        return offer_part().site_offer(self.site, self.folder / "state")
 
     @property
     def columns(self):
@@ -185,7 +185,7 @@ def test_an_offer_has_to_fit_into_a_request(tmp_path):
     offer = ", ".join([f"a: &all {{categories: [{values}]}}", *(f"c{at}: *all" for at in range(8))])
     (tmp_path / "site.yaml").write_text(f"approval: Ask\ndata: {{rows: {{path: rows.csv, offer: {{{offer}}}}}}}")
     with pytest.raises(ClientError, match="offer fewer categories"):
-        site_offer(read_site(tmp_path / "site.yaml"), tmp_path)
+        offer_part().site_offer(read_site(tmp_path / "site.yaml"), tmp_path)
 
 
 @pytest.mark.slow

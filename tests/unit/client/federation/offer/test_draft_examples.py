@@ -4,10 +4,10 @@ import pytest
 
 from fedjob_agent._dialog.options import DraftOptions
 from fedjob_agent._joining.policy_options import check_options, drafted
-from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.workload import consent_lines, offer_part
 from fedjob_agent._policy.policy_file import read_site
 from fedjob_client.errors import SettingsError
-from fedjob_workloads._tables.offering.draft import consent_lines, with_data
+from fedjob_workloads._tables.offering.draft import with_data
 from tests.unit.client.policy.example_member import BASE, COMMIT, MARKER, write_notes, write_pictures
 
 NOTE = "data.notes.text=note"
@@ -28,7 +28,7 @@ def joined(folder, data, *settings, base=(BASE,)):
     draft = drafted(DraftOptions(data=(data,), base=base, settings=settings), "heart", file)
     file.write_text(draft.text, encoding="utf-8")
     site = read_site(file)
-    return site, site_offer(site, file.parent), "\n".join(draft.consent)
+    return site, offer_part().site_offer(site, file.parent), "\n".join(draft.consent)
 
 
 def test_a_folder_is_offered_with_its_common_classes(folder):
@@ -46,7 +46,7 @@ def test_the_owner_learns_of_a_class_that_the_policy_lacks(folder):
     assert "every job is refused" not in consent
     write_pictures(folder / "scans", {"blue": 12})
     assert "set 'data.scans.classes=[blue, green, red]'" in consent_lines(site)[-1]
-    assert site_offer(site, folder / "state").data["scans"].classes == ("green", "red")
+    assert offer_part().site_offer(site, folder / "state").data["scans"].classes == ("green", "red")
 
 
 def test_texts_are_offered_only_if_the_site_names_their_column(folder):

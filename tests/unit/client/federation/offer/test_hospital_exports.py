@@ -5,11 +5,11 @@ import pytest
 
 from fedjob import Job
 from fedjob._manifest.request import TablesRequest
-from fedjob_agent._offer.catalogue import site_offer
-from fedjob_agent._offer.editing import _check_fit
+from fedjob_agent._offer.workload import offer_part
 from fedjob_client.errors import DataError
 from fedjob_workloads._tables.drafting.proposals import with_proposals
 from fedjob_workloads._tables.offering.profiles import read_profiles
+from fedjob_workloads._tables.offering.review import _check_fit
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.site.personal_columns import personal_columns
 from fedjob_workloads._tables.survey.pooling import pool
@@ -96,7 +96,7 @@ def test_a_draft_counts_patients_and_offers_nothing_personal(tmp_path):
 def test_an_earlier_policy_draws_warnings_and_needs_its_patients(tmp_path, caplog):
     offer = {name: {"kind": "Number"} for name in ("chart", "zip_cd", "pulse")} | {"by": {"kind": "Category"}}
     member = Member(tmp_path, export(chart=IDS, **PERSONAL), entry={"offer": offer})
-    assert len(site_offer(member.site, tmp_path / "state").data["patients"].columns) == 4
+    assert len(offer_part().site_offer(member.site, tmp_path / "state").data["patients"].columns) == 4
     assert "set it to 'chart'" in caplog.text
     assert "'zip_cd' is offered, but seems to have postcodes" in caplog.text
     assert member.answer("pulse ~ zip_cd + by").startswith("group: ")

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from fedjob_agent._offer.catalogue import site_offer
+from fedjob_agent._offer.workload import offer_part
 from fedjob_protocol._tables.summary import Question
 from tests.support.visits import names, visits
 from tests.unit.client.federation.offer.test_draft import OFFER, Drafted
@@ -86,7 +86,7 @@ def test_an_earlier_policy_stops_publishing_names(tmp_path, caplog, file):
     member = Member(tmp_path, columns, entry={"offer": offer})
     if file == "absent":
         (tmp_path / "rows.csv").unlink()
-    published = site_offer(member.site, tmp_path / "state")
+    published = offer_part().site_offer(member.site, tmp_path / "state")
     assert "Kim" not in published.model_dump_json()
     assert ("'who' seems to identify patients" in caplog.text) == (file != "absent")
     if file == "with ids":
@@ -113,7 +113,7 @@ def test_names_that_the_catalogue_withholds_reach_no_survey(tmp_path, title):
 def test_a_long_list_needs_a_group_or_a_declaration(tmp_path, caplog, declared):
     columns = {"who": np.repeat(names(60), 6), "pulse": visits()["pulse"]}
     entry = {"offer": {"who": {"categories": names(60).tolist()}}, "categorical": declared}
-    published = site_offer(Member(tmp_path, columns, entry=entry).site, tmp_path / "state")
+    published = offer_part().site_offer(Member(tmp_path, columns, entry=entry).site, tmp_path / "state")
     assert ("Kim" in published.model_dump_json()) == bool(declared)
     assert ("may identify patients" in caplog.text) != bool(declared)
 
@@ -142,6 +142,6 @@ def test_long_numbers_that_behave_as_ids_are_not_offered(tmp_path, group):
 
 
 def test_the_agent_warns_of_repeated_patients_in_csv(tmp_path, caplog):
-    published = site_offer(Member(tmp_path, visits(), entry={"name": "csv"}).site, tmp_path / "state")
+    published = offer_part().site_offer(Member(tmp_path, visits(), entry={"name": "csv"}).site, tmp_path / "state")
     assert published.data["patients"].rows is None
     assert "set it to 'patient_id'" in caplog.text

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from fedjob_agent._member.answers import described
+from fedjob_agent._projects.cohorts import resume
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS
@@ -111,7 +112,7 @@ async def test_a_project_pauses_if_too_few_remain_until_all_stewards_go_on(sites
     for _, patient in patients("south")[:2].iterrows():
         cells = [f"pressure={patient.pressure}", f"pulse={patient.pulse}"]
         changes.forget(sites.policies["south"], sites.projects("south"), "patients", cells)
-        changes.resume(sites.projects("south") / "risk")
+        resume(sites.projects("south") / "risk")
     assert "paused" in (await sites.verdict("pressure ~ age")).refusal
     for site in SITES:
         with pytest.raises(SiteRefusalError, match=f"{site}: .* paused"):

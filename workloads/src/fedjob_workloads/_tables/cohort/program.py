@@ -2,9 +2,9 @@
 
 import sys
 
+from fedjob_client._policy.cohort_state import changing
 from fedjob_client.errors import ClientError
 from fedjob_workloads._tables.cohort.amending import apply_project
-from fedjob_workloads._tables.cohort.changes import changing
 from fedjob_workloads._tables.cohort.orders import CohortOrder, CohortOutcome
 from fedjob_workloads._tables.cohort.withdrawal import finish_pending, forget_patient
 from fedjob_workloads._tables.site.without_pandas import hide_pandas

@@ -7,18 +7,15 @@ An entry's *roles* are the columns of the patient and of the split.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from os.path import expanduser
 from pathlib import Path, PurePath
-from typing import Any, Final
+from typing import Final
 
-from fedjob_agent._offer.catalogue import is_data_name, stated_offer
-from fedjob_agent._offer.changes import Change, changed, dotted_key, read_change
-from fedjob_agent._offer.consent import described
+from fedjob_agent._offer.catalogue import is_data_name
+from fedjob_agent._offer.changes import Change, absolute, changed, dotted_key, in_policy_terms, read_change
+from fedjob_agent._offer.editing import check_data_names, checked
+from fedjob_agent._offer.workload import Draft
 from fedjob_agent._offer.yaml_text import Document, is_offer, rewritten
-from fedjob_agent._policy.policy_file import check_record_rules, edited_policy, parse_policy
-from fedjob_agent._state.folder import AgentFolder
-from fedjob_client._datasets.database_urls import source_problem
+from fedjob_agent._policy.policy_file import edited_policy, parse_policy
 from fedjob_client._policy.column_offer import by_name
 from fedjob_client._policy.offers import (
     EXAMPLES,
@@ -30,16 +27,14 @@ from fedjob_client._policy.offers import (
 )
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy, drafted_algorithms
 from fedjob_client.errors import DataError, SettingsError
-from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._policy.workload import all_policies, extra_models
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, WORKLOAD_OF_MODEL
-from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
-from fedjob_protocol._storage.yaml_files import MAX_BYTES
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
 from fedjob_workloads._tables.offering.examples import check_named_texts, example_format, with_classes, with_trainer
 from fedjob_workloads._tables.offering.profiles import NPZ, FileProfile, read_profiles
-from fedjob_workloads._tables.offering.warnings import description, in_policy_terms
+from fedjob_workloads._tables.offering.review import consent_to
+from fedjob_workloads._tables.offering.warnings import description
 
 _WORKLOAD_COMMENTS: Final = "".join(f"# {policy.draft_comment}\n" for policy in all_policies() if policy.draft_comment)
 
@@ -85,19 +80,11 @@ code: Never
 """Demands come before permissions, so a file that is written only in part allows no more than the whole."""
 
 
-@dataclass(frozen=True, slots=True)
-class Draft:
-    """The text of a policy, and the lines that its owner agrees to."""
-
-    text: str
-    consent: list[str]
-
-
 def draft_policy(
     data: Mapping[str, str | Path],
     federation: str,
     *,
-    approval: ApprovalMode | str,
+    approval: str,
     secure: bool,
     code: bool,
     settings: Sequence[str],
@@ -175,73 +162,13 @@ def with_data(
 
     text = rewritten(text, changed(document, late_changes))
     policy = checked(text, file, federation)
-    consent = described(policy, profiles, state_dir, command=lambda setting: f"--set {setting}")
+    consent = consent_to(policy, profiles, state_dir, command=lambda setting: f"--set {setting}")
     return Draft(text, consent)
-
-
-def consent_lines(policy: SitePolicy, state_dir: Path | None = None) -> list[str]:
-    """Return the lines for a policy that exists; raise `ClientError`."""
-    folder = AgentFolder(state_dir or Path(), is_default=state_dir is None)
-    profiles = read_profiles(policy, policy.data)
-    return described(policy, profiles, state_dir, command=lambda setting: folder.command(f"set {setting}"))
-
-
-def checked(text: str, file: Path, federation: str) -> SitePolicy:
-    """Return the policy of a text; raise `SettingsError` if an agent could not use it."""
-    if len(text.encode()) > MAX_BYTES:
-        raise SettingsError(f"the policy would be larger than {MAX_BYTES:,} bytes; offer fewer columns with categories")
-    policy = edited_policy(parse_policy(text), file)
-    check_record_rules(policy)
-    if (rule := policy.require.federation_rule) and rule.federation != federation:
-        raise SettingsError(f"require.secureAggregation names {rule.federation}; write {federation}")
-    stated_offer(policy, rows={})  # raises if it does not fit into the catalogue
-    return policy
-
-
-def check_data_names(policy: SitePolicy, before: Document | None, changes: Iterable[Change]) -> None:
-    """Raise `SettingsError` if a setting has created a data set without a file, as a misspelt name does."""
-    within_entries = [change for change in changes if change.path[0] == "data" and len(change.path) > 2]
-    names = {_data_name(change) for change in within_entries}
-    for name in names & policy.data.keys():
-        entry = policy.data[name]
-        if entry.path or entry.name:  # a format alone will do, as for synthetic data
-            continue
-        earlier_names = (before or {}).get("data") or ()
-        if name not in earlier_names:
-            raise SettingsError(f"a setting names the data set {name!r}, which has no file; correct the name")
-
-
-def absolute(change: Change) -> Change:
-    """Make the files in a change absolute. They are typed in the current folder, but the policy is in another."""
-    match change.path:
-        case ("bases", *below):
-            return Change(change.path, _with_folders(change.value, is_folder=bool(below)))
-        case ("data", _, field) if field in ("path", *TEST_PATHS):
-            if field == "path" and isinstance(change.value, str) and (problem := source_problem(change.value)):
-                raise SettingsError(f"{change.key}: {problem}")
-            is_local_file = isinstance(change.value, str) and not url_parts(change.value)
-            return Change(change.path, _absolute_path(change.value)) if is_local_file else change
-        case _:
-            return change
-
-
-def _absolute_path(path: str) -> str:
-    return str(Path(expanduser(path)).absolute())  # noqa: PTH111 - never raises
 
 
 def _data_name(change: Change) -> str:
     """Return NAME for a change of ``data.NAME``, or of a key below it."""
     return change.path[1]
-
-
-def _with_folders(value: Any, *, is_folder: bool) -> Any:
-    """Make the folders of pretrained models absolute. ``bases`` has plain names, and mappings of names to folders."""
-    if isinstance(value, list):
-        return [_with_folders(item, is_folder=False) for item in value]
-    if isinstance(value, dict):
-        return {name: _with_folders(item, is_folder=True) for name, item in value.items()}
-    is_path = is_folder and isinstance(value, str) and value
-    return _absolute_path(value) if is_path else value
 
 
 def _format(path: str) -> str | None:

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.reader_process import ask_reader
 from fedjob_client._policy.columns import column_terms, listed_kinds
 from fedjob_client._policy.offers import CSV, declared_format, has_examples
@@ -103,12 +102,6 @@ QUERIES: Final = TypeAdapter(dict[str, FileQuery])
 PROFILES: Final = TypeAdapter(dict[str, FileProfile])
 
 
-def min_cell(policy: SitePolicy) -> int:
-    """Return the fewest patients that a value needs to be named."""
-    limits = policy.statistics or Disclosure()
-    return limits.min_cell
-
-
 def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool = False) -> dict[str, FileProfile]:
     """Read those of some data sets that are tables, arrays, images or texts. A failure is in the profile."""
     queries = {}
@@ -123,7 +116,7 @@ def read_profiles(policy: SitePolicy, names: Iterable[str], *, only_counts: bool
             parameters=entry.model_extra or {},
             offered=column_terms(policy, name),
             listed=listed_kinds(entry),
-            min_cell=min_cell(policy),
+            min_cell=policy.disclosure.min_cell,
             only_counts=only_counts,
         )
     return PROFILES.validate_json(_in_child(queries)) if queries else {}

@@ -17,7 +17,7 @@ from fedjob_agent._state.folder import AgentFolder, read_record, write_record
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import Answer
-from fedjob_workloads._tables.offering.profiles import FileProfile, min_cell
+from fedjob_workloads._tables.offering.profiles import FileProfile
 
 STEP: Final = 50
 
@@ -38,7 +38,7 @@ def published_rows(
     """
     file = AgentFolder(state_dir).path / "rows.json" if state_dir else None
     try:
-        counts = _steady_counts(profiles, file, min_cell(policy), remembers=remembers)
+        counts = _steady_counts(profiles, file, policy.disclosure.min_cell, remembers=remembers)
     except SettingsError:
         _log.warning("the catalogue has no numbers of rows; check the disk, or delete %s", file)
         return {}
@@ -48,7 +48,7 @@ def published_rows(
         if name not in profiles or name in policy.require.record_privacy:
             continue
         patients = profiles[name].patients or rows  # it is set only if some have several rows
-        step = _step(rows, min_cell(policy))
+        step = _step(rows, policy.disclosure.min_cell)
         if patients >= min_rows and rows >= max(step, min_rows):
             published[name] = round(rows / step) * step
     return published

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from fedjob_agent._offer.changes import dotted_key
+from fedjob_agent._offer.changes import dotted_key, in_policy_terms
 from fedjob_agent._offer.yaml_text import flow
 from fedjob_client._policy.column_offer import ColumnOffer
 from fedjob_client._policy.examples import TEXT_COLUMNS, class_names
@@ -22,14 +22,8 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES, TABLE, UNUSABLE, Kind
-from fedjob_workloads._tables.offering.profiles import ColumnProfile, FileProfile, min_cell
+from fedjob_workloads._tables.offering.profiles import ColumnProfile, FileProfile
 from fedjob_workloads._tables.offering.withholding import patient_warnings
-
-
-def in_policy_terms(message: str, name: str) -> str:
-    """Return a message of the reader with the keys of a policy instead of those of a manifest."""
-    prefix = f"{dotted_key('data', name)}."
-    return message.replace("spec.data.parameters.", "data.parameters.").replace("data.parameters.", prefix)
 
 
 def description(column: ColumnProfile) -> dict[str, Any]:
@@ -162,7 +156,8 @@ class DataWarnings:
             yield f"{mismatch}; to convert it: {self._set_in_entry('NUMBER', 'offer', name, 'factor')}"
         if column.rarely_used:
             values = shortened([*map(repr, column.rarely_used)], 5)
-            yield f"the categories of {name!r} name {values}, which fewer than {min_cell(self.policy)} patients have"
+            min_cell = self.policy.disclosure.min_cell
+            yield f"the categories of {name!r} name {values}, which fewer than {min_cell} patients have"
 
     def _repair(self, name: str, offer: ColumnOffer, column: ColumnProfile) -> str:
         """Suggest the setting that makes the policy agree with a column of the file."""

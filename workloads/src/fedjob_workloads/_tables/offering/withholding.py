@@ -5,17 +5,26 @@ with the profile of its file. The owner is warned of whatever is left out. No fi
 """
 
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
+from fedjob_agent._offer.catalogue import stated_offer
 from fedjob_agent._offer.changes import dotted_key
-from fedjob_client._policy.policy import SitePolicy
+from fedjob_agent._policy.data_files import is_absent_path
+from fedjob_client._policy.offers import declared_format
+from fedjob_client._policy.policy import BUILT_IN, SitePolicy
 from fedjob_protocol._federation.catalogue import OfferedDataSet, SiteOffer
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.offering.profiles import ColumnProfile, FileProfile
+from fedjob_workloads._tables.offering.profiles import NPZ, ColumnProfile, FileProfile
+from fedjob_workloads._tables.offering.row_counts import published_rows
 
 
-def without_personal_values(offer: SiteOffer, profiles: Mapping[str, FileProfile]) -> SiteOffer:
+def publishable_offer(
+    policy: SitePolicy, profiles: Mapping[str, FileProfile], state_dir: Path | None, *, is_sent: bool = False
+) -> SiteOffer:
     """Return an offer without the values of few patients, and without those that could not be checked in the file."""
+    rows = published_rows(policy, profiles, state_dir, remembers=is_sent)
+    offer = stated_offer(policy, rows, unavailable=_unavailable_data(policy, profiles))
     checked = {name: _data_set(data, profiles[name]) for name, data in offer.data.items() if name in profiles}
     return offer.model_copy(update={"data": {**offer.data, **checked}})
 
@@ -51,6 +60,20 @@ def patient_warnings(policy: SitePolicy, name: str, profile: FileProfile) -> Ite
             yield f"the catalogue leaves out values of {column_name!r} that few patients have; remove them from {entry}"
     if profile.label and profile.label.personal_values:
         yield f"the catalogue leaves out classes that few patients have; remove them from {entry}.classes"
+
+
+def _unavailable_data(policy: SitePolicy, profiles: Mapping[str, FileProfile]) -> set[str]:
+    """Return the names of the data sets whose files are absent or cannot be read."""
+    names = {name for name, entry in policy.data.items() if is_absent_path(entry.path)}
+    allows_custom_trainer = policy.code == "Ask" or not all(name.startswith(BUILT_IN) for name in policy.trainers)
+    for name, profile in profiles.items():
+        # A custom trainer may read an npz file that lacks the arrays that our reader expects.
+        may_have_other_arrays = allows_custom_trainer and declared_format(policy, name) == NPZ
+        # One row can make a file unreadable, and under differential privacy no single row may show.
+        has_record_privacy = name in policy.require.record_privacy
+        if profile.problem and not may_have_other_arrays and not has_record_privacy:
+            names.add(name)
+    return names
 
 
 def _data_set(data: OfferedDataSet, profile: FileProfile) -> OfferedDataSet:

@@ -10,7 +10,6 @@ from typing import Final
 from fedjob_agent._approval.listed import stored_analysis
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._dialog.screen import Section, literal
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.cohort_state import read_state
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError
@@ -62,7 +61,7 @@ def _sections(
     named = [*listed, *_jobs(store, data, project.name if project else None)]
     sample = [f"!is.na({column(name).text})" for name in project.complete] if project else []
     sample += [project.subset] if project and project.subset else []
-    min_cell = (policy.statistics or Disclosure()).min_cell
+    min_cell = policy.disclosure.min_cell
     lines = [line for part in parts_with_formulas() for line in part.side_by_side(named, read, sample, min_cell)]
     return [Section(_TITLE, [*lines, *(problems or _MEANING)], needs_attention=True, is_verbatim=True)] if lines else []
 

@@ -6,7 +6,6 @@ This module reads the project's cohort, and so imports NumPy.
 from collections.abc import Iterator
 
 from fedjob_agent._dialog.screen import literal
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.cohort_state import epoch_of
 from fedjob_client._policy.job_policy import under_mandate
@@ -34,7 +33,7 @@ def exception_facts(policy: SitePolicy, mandate: Mandate) -> list[str]:
     submission = trainer_part_of(config).project_analysis(config, document, rows).submission(ledger)
     if not submission.all_required:
         return []
-    min_cell = (policy.statistics or Disclosure()).min_cell
+    min_cell = policy.disclosure.min_cell
     return list(_group_lines(submission, ledger, rows, min_cell))
 
 

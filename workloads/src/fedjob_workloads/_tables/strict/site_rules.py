@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, cast
 
 import numpy as np
 
-from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer, offer_of
 from fedjob_client._policy.cohort_state import definition_of
 from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
@@ -56,7 +55,7 @@ def guard_rows(
 ) -> None:
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
     offer = offer_of(config.data)  # the site's conditions for these data
-    limits = site.statistics or Disclosure()
+    limits = site.disclosure
     if offer is None:
         return
     has_differential_privacy = record_demand(config) is not None

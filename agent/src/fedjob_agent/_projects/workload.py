@@ -1,0 +1,41 @@
+"""The part ``cohorts``: the changes of a site's cohorts and ledgers that need their content. It must not import NumPy.
+
+The base class serves a site without the code of tables, which leaves all that is stored as it is. Methods block, and
+raise `ClientError`.
+"""
+
+# ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedjob_agent._state.folder import AgentFolder
+from fedjob_client._policy.cohort_state import CohortState, read_forgotten
+from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._policy.refusal import lacking_tables
+from fedjob_protocol._federation.projects import Project
+from fedjob_protocol._registry.workloads import all_parts
+
+
+class WorkloadCohorts:
+    """Makes the cohorts of projects, and removes patients from them."""
+
+    def freeze(self, policy: SitePolicy, project: Project, folder: Path, state_dir: Path) -> CohortState:
+        """Make or amend the cohort in a project's folder. A refusal changes nothing."""
+        raise lacking_tables("project", "freeze a cohort")
+
+    def forget(self, folder: AgentFolder, data: str, patient: Sequence[str]) -> list[str]:
+        """Remove a patient from all cohorts of a data set, and return the lines for the steward."""
+        raise lacking_tables("forget", "find a patient")
+
+    def finish_withdrawals(self, projects: Path) -> None:
+        """Complete a `forget` that was interrupted."""
+        if read_forgotten(projects).pending:
+            raise lacking_tables("forget", "change a cohort")
+
+    def migrate(self, folder: AgentFolder) -> None:
+        """Begin the ledgers that an earlier release has not kept. Each start of the agent calls this."""
+
+
+def cohorts_part() -> WorkloadCohorts:
+    """Return the installed part, or else the defaults."""
+    return next(iter(all_parts("cohorts", WorkloadCohorts)), WorkloadCohorts())
