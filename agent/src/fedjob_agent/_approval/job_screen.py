@@ -1,6 +1,5 @@
 """Put together the consent screen of a job. The *prospect* is the verdict that a new approval would give."""
 
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -21,12 +20,12 @@ from fedjob_agent._approval.summary import summary_lines
 from fedjob_agent._approval.trial import findings
 from fedjob_agent._dialog.screen import Screen, Section, literal, section
 from fedjob_agent._policy.listed import TRUST_WARNING
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.audit import ROW_COUNT
 from fedjob_agent._state.sent_outputs import outputs_of_job
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError
-from fedjob_client.settings import prepare_environment
 from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.jobs import Verdict
 
@@ -150,12 +149,9 @@ class JobScreens:
 
     def _with_exception_facts(self, sections: list[Section], policy: SitePolicy, mandate: Mandate) -> list[Section]:
         """Put the site's own groups before the list of outputs."""
-        prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_workloads._tables.project.exception_facts import exception_facts  # noqa: PLC0415 - imports NumPy
-
         title = "What it would show of your patients"
         try:
-            groups = exception_facts(policy, mandate)
+            groups = cohorts_part().exception_facts(policy, mandate)
         except ClientError as error:
             return [*sections, Section(title, [f"That cannot be computed: {error}"], needs_attention=True)]
         facts = section(title, groups, needs_attention=True)
@@ -163,12 +159,9 @@ class JobScreens:
         return [request, *facts, *others]
 
     def _conditions(self, policy: SitePolicy, mandate: Mandate) -> list[Section]:
-        prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_agent._approval import conditions  # noqa: PLC0415 - imports NumPy
-
-        if project := mandate.project:
-            return conditions.of_project(self._store, policy, project.document, project.document)
-        return conditions.of_data(self._store, policy, mandate.config.data.name)
+        project = mandate.project.document if mandate.project else None
+        data = project.data if project else mandate.config.data.name
+        return cohorts_part().conditions(self._store.folder, policy, data, project, approved=project)
 
     def differences(self, record: JobRecord, prospect: Assessment) -> list[Section]:
         """Return the section on what has changed since the job's last approval, if anything has."""

@@ -9,7 +9,6 @@ The name of a project leads to `ProjectReview`. ``project/NAME`` and ``job/NAME`
 ``standing/ID`` names a standing approval.
 """
 
-import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -40,11 +39,11 @@ from fedjob_agent._dialog.screen import Screen, section, section_lines
 from fedjob_agent._policy.member_refusal import remove_refusal
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.review import ProjectReview, lists_new_analyses
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder, reporting_write_errors
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
-from fedjob_client.settings import prepare_environment
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
@@ -141,10 +140,9 @@ class Review:
         has_new_analyses = waiting or (screen.can_approve and record and lists_new_analyses(record))
         if not (has_new_analyses and record and record.proposed):
             return screen
-        prepare_environment(os.environ)  # has to come before NumPy is imported
-        from fedjob_agent._approval import conditions  # noqa: PLC0415 - imports NumPy
-
-        compared = conditions.of_project(self._store, policy, record.proposed, record.approved)
+        compared = cohorts_part().conditions(
+            self._folder, policy, record.proposed.data, record.proposed, record.approved
+        )
         if not waiting:
             return replace(screen, sections=screen.sections + compared)
         commands = map(self._folder.command, (f"approve project/{name}", "reject ID"))

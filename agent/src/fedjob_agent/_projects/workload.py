@@ -1,15 +1,17 @@
-"""The part ``cohorts``: the changes of a site's cohorts and ledgers that need their content. It must not import NumPy.
+"""The part ``cohorts``: all that an agent does with the content of a site's cohorts and ledgers.
 
 The base class serves a site without the code of tables, which leaves all that is stored as it is. Methods block, and
-raise `ClientError`.
+raise `ClientError`. Only those for a steward's screen may import NumPy.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 from collections.abc import Sequence
 from pathlib import Path
 
+from fedjob_agent._dialog.screen import Section
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.cohort_state import CohortState, read_forgotten
+from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.refusal import lacking_tables
 from fedjob_protocol._federation.projects import Project
@@ -31,6 +33,16 @@ class WorkloadCohorts:
         """Complete a `forget` that was interrupted."""
         if read_forgotten(projects).pending:
             raise lacking_tables("forget", "change a cohort")
+
+    def conditions(
+        self, folder: AgentFolder, policy: SitePolicy, data: str, project: Project | None, approved: Project | None
+    ) -> list[Section]:
+        """Compare for a steward the analyses of a data set, or of a project that may amend the ``approved`` one."""
+        return []
+
+    def exception_facts(self, policy: SitePolicy, mandate: Mandate) -> list[str]:
+        """Tell a steward what an exception from a project's rules would show of the site's own patients."""
+        raise lacking_tables("project", "read a cohort")
 
     def migrate(self, folder: AgentFolder) -> None:
         """Begin the ledgers that an earlier release has not kept. Each start of the agent calls this."""

@@ -731,6 +731,8 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
         "files": "fedjob_workloads._tables.files:FILES",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",
+        "offer": "fedjob_workloads._tables.offer:OFFER",
+        "cohorts": "fedjob_workloads._tables.cohorts:COHORTS",
         "report": "fedjob_workloads._tables.report:REPORT",
     },
     "trees": {

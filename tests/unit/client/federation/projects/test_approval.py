@@ -5,12 +5,13 @@ from datetime import UTC, date, datetime
 import pytest
 
 from fedjob_agent._approval import commands
-from fedjob_agent._projects import ending, review
+from fedjob_agent._projects import ending
 from fedjob_agent._projects.consent import changes
 from fedjob_agent._projects.desk import ProjectDesk
 from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import SettingsError
+from fedjob_workloads._tables.cohorts import COHORTS
 from tests.unit.client.federation.approval.hospital import COLUMNS, SECURE, SITES, an_analysis
 from tests.unit.client.federation.projects.site import KEYS, NAME, a_project
 
@@ -168,14 +169,14 @@ def test_a_project_that_the_hub_omits_rests_and_keeps_its_cohort(approved):
 
 
 def after_freezing(patch, event):
-    freeze = review.freeze
+    freeze = COHORTS.freeze
 
     def disturbed(*arguments):
         state = freeze(*arguments)
         event()
         return state
 
-    patch.setattr(review, "freeze", disturbed)
+    patch.setattr(COHORTS, "freeze", disturbed)
 
 
 @pytest.mark.costly

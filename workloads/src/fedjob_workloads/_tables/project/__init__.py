@@ -4,5 +4,7 @@ In the *screening*, the sites decide together whether the analysis may run. Star
 every masked answer. `screening` answers the exchanges that lead to the verdict, and keeps their results across a crash.
 `replay` runs the project's rules, and `own_rules` those that each site applies alone. The rules themselves are in
 `fedjob_workloads._tables.pooled`, and the record that all analyses of a project share is in
-`fedjob_client._policy.project_history`. This folder imports nothing else of the program.
+`fedjob_client._policy.project_history`.
+
+`conditions` and `exception_facts` tell the steward what an analysis would show, before it is approved.
 """

@@ -3,13 +3,14 @@
 It reads the site's rows, and so imports NumPy. Nothing is sent or stored.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
 from fedjob_agent._approval.listed import stored_analysis
 from fedjob_agent._approval.records import JobStore
 from fedjob_agent._dialog.screen import Section, literal
+from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.cohort_state import read_state
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError
@@ -29,26 +30,11 @@ _MEANING: Final = (
 )
 
 
-def of_project(store: JobStore, policy: SitePolicy, project: Project, approved: Project | None) -> list[Section]:
-    """Compare the analyses of a project's document, which may amend the ``approved`` one, and its jobs."""
-    listed = []
-    for entry in project.analyses:
-        with suppress(ValueError):  # the project cannot be approved then
-            is_new = approved is None or entry not in approved.analyses
-            listed.append(NamedAnalysis(literal(entry.name), project.analysis_of(entry), is_new))
-    return _sections(store, policy, project.data, project, listed)
-
-
-def of_data(store: JobStore, policy: SitePolicy, data: str) -> list[Section]:
-    """Compare the single studies of a data set, and those that the policy lists."""
-    analyses = ((entry.name, entry.analysis(data)) for entry in policy.analyses)
-    listed = [NamedAnalysis(literal(name), each, is_new=False) for name, each in analyses if each.data == data]
-    return _sections(store, policy, data, None, listed)
-
-
-def _sections(
-    store: JobStore, policy: SitePolicy, data: str, project: Project | None, listed: Iterable[NamedAnalysis]
+def conditions(
+    folder: AgentFolder, policy: SitePolicy, data: str, project: Project | None, approved: Project | None
 ) -> list[Section]:
+    """Compare the analyses that a project or else the policy lists, and the jobs that have run or wait."""
+    store = JobStore(folder)
     problems = []
 
     def read(keys: frozenset[str]) -> Table | None:
@@ -58,12 +44,25 @@ def _sections(
             problems.append(f"Your patients cannot be counted: {error}")
             return None
 
-    named = [*listed, *_jobs(store, data, project.name if project else None)]
+    named = [*_listed(policy, data, project, approved), *_jobs(store, data, project.name if project else None)]
     sample = [f"!is.na({column(name).text})" for name in project.complete] if project else []
     sample += [project.subset] if project and project.subset else []
     min_cell = policy.disclosure.min_cell
     lines = [line for part in parts_with_formulas() for line in part.side_by_side(named, read, sample, min_cell)]
     return [Section(_TITLE, [*lines, *(problems or _MEANING)], needs_attention=True, is_verbatim=True)] if lines else []
+
+
+def _listed(
+    policy: SitePolicy, data: str, project: Project | None, approved: Project | None
+) -> Iterator[NamedAnalysis]:
+    if project is None:
+        analyses = ((entry.name, entry.analysis(data)) for entry in policy.analyses)
+        yield from (NamedAnalysis(literal(name), each, is_new=False) for name, each in analyses if each.data == data)
+        return
+    for entry in project.analyses:
+        with suppress(ValueError):  # the project cannot be approved then
+            is_new = approved is None or entry not in approved.analyses
+            yield NamedAnalysis(literal(entry.name), project.analysis_of(entry), is_new)
 
 
 def _jobs(store: JobStore, data: str, project: str | None) -> Iterator[NamedAnalysis]:
