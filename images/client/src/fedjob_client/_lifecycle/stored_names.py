@@ -1,7 +1,7 @@
 """Translate the names of our modules and attributes in the states that earlier releases have stored.
 
-A pickle cannot be rewritten without the user's classes, so its names are translated while it is read. Up to 0.4.0,
-our modules had other paths. Up to 0.3.0, the private attributes of our trainers began with one underscore, such as
+A pickle cannot be rewritten without the user's classes, so its names are translated while it is read. Up to 0.5.0,
+some modules had other paths. Up to 0.3.0, the private attributes of our trainers began with one underscore, such as
 ``_model`` for ``_BuiltinTrainer__model``. Up to 0.5.0, some began with ``_fedjob_``.
 """
 
@@ -13,19 +13,25 @@ from typing import Any, Final
 from fedjob_client._lifecycle.state_files import Kept
 from fedjob_client.data.dataset import Split
 
-_MOVED: Final[Mapping[str, str]] = {
+_READERS: Final = ("json_lines", "picture_listing", "records", "text_forms")
+"""The modules of the objects that read the items of `LazyExamples`."""
+MOVED: Final[Mapping[str, str]] = {
     "fedjob_client._library_seeds": "fedjob_client._reproducibility.library_seeds",
     "fedjob_client._watched": "fedjob_client._instrumentation.watched_settings",
-    "fedjob_client.data.examples": "fedjob_client._datasets.media.examples",
-    "fedjob_client.data.pictures": "fedjob_client._datasets.media.pictures",
+    "fedjob_client._datasets.media.examples": "fedjob_client._datasets.examples",
+    **{f"fedjob_client._datasets.media.{name}": f"fedjob_workloads._tables.media.{name}" for name in _READERS},
+    **{f"fedjob_client.data._{name}": f"fedjob_workloads._tables.media.{name}" for name in _READERS},
+    "fedjob_client.data._offer": "fedjob_client._datasets.offer",
+    "fedjob_client.data._sparse": "fedjob_client._datasets.sparse",
+    "fedjob_client.data.disclosure": "fedjob_client._datasets.disclosure",
+    "fedjob_client.data.examples": "fedjob_client._datasets.examples",
     "fedjob_client.torch.fates": "fedjob_client.torch._tensor_roles",
 }
 """The modules whose objects a trainer can hold, by their earlier paths."""
-_MOVED_PACKAGES: Final[Mapping[str, str]] = {
+MOVED_PACKAGES: Final[Mapping[str, str]] = {
     "fedjob_client.cuda": "fedjob_client._cuda.",
     "fedjob_client.flower": "fedjob_client.flower._",
     "fedjob_client.models": "fedjob_client._models.",
-    "fedjob_client.tables": "fedjob_client._tables.",
     "fedjob_client.torch": "fedjob_client.torch._",
     "fedjob_protocol.tables": "fedjob_protocol._tables.",
 }
@@ -35,9 +41,9 @@ _MOVED_PACKAGES: Final[Mapping[str, str]] = {
 def current_module(stored: str) -> str:
     """Return the path of a module that a pickle names."""
     package, _, name = stored.rpartition(".")
-    if stored not in _MOVED and package in _MOVED_PACKAGES:
-        return _MOVED_PACKAGES[package] + name.removeprefix("_")
-    return _MOVED.get(stored, stored)
+    if stored not in MOVED and package in MOVED_PACKAGES:
+        return MOVED_PACKAGES[package] + name.removeprefix("_")
+    return MOVED.get(stored, stored)
 
 
 _PRIVATE: Final[Mapping[str, str]] = {
