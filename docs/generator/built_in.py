@@ -30,8 +30,10 @@ from fedjob_protocol.strategies.strategy import RobustStrategy
 
 ROOT: Final = Path(__file__).parents[2]
 WORKLOADS: Final = ROOT / "workloads/src/fedjob_workloads"
+NEWTON_MODULE: Final = "fedjob_workloads._tables.newton.strategy"
+"""Its jobs belong to the tables by their data set, like those with any other strategy."""
 TABLES: Final = {
-    "STRATEGIES": ("fedjob_protocol.strategies.*", "fedjob_workloads.*.algorithm"),
+    "STRATEGIES": ("fedjob_protocol.strategies.*", "fedjob_workloads.*.algorithm", NEWTON_MODULE),
     "MODELS": ("fedjob_client._models.*", "fedjob_workloads.*.declaration"),
     "STUDY_FAMILIES": ("fedjob_workloads._studies.*",),
     "DATA_SETS": ("fedjob_client._datasets.*", "fedjob_workloads._tables.*"),
@@ -190,7 +192,7 @@ def _owners(table: str) -> dict[str, str]:
     owners = {}
     for declaration, place in _declared(table):
         package, folder, *_ = place.split(".")
-        if package == WORKLOADS.name:
+        if package == WORKLOADS.name and not place.startswith(NEWTON_MODULE):
             owners[declaration.name] = folder.removeprefix("_")
     return owners
 

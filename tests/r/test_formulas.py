@@ -9,7 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from tests.r.rscript import run_r
 from tests.unit.workloads.studies.trials import effects, studied, trial
 

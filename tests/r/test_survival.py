@@ -7,7 +7,7 @@ import random
 import numpy as np
 import pytest
 
-from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from tests.r.rscript import run_r
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.trials import studied

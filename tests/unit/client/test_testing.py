@@ -9,8 +9,8 @@ from fedjob_client.trainer import Update
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.strategies._fedavg import FedAvg, FedAvgM
 from fedjob_protocol.strategies._krum import Krum
-from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.strategies._trimmed_mean import Median
+from fedjob_workloads._tables.newton.strategy import Newton
 from tests.support.analyses import Survival
 from tests.support.cohorts import cohorts
 

@@ -49,7 +49,7 @@ from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.strategies.strategy import Strategy
-from fedjob_workloads._tables.survey.confounding import confounded
+from fedjob_workloads._tables.newton.confounding import confounded
 
 FINGERPRINT: Final = {
     "aggregator": __version__,

@@ -4,12 +4,12 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.state.sites import site_indices
 from fedjob_operator._core.state.workload import status_rules_of
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.fit import FitState
+from fedjob_workloads._tables.jobs.regression import regression_warnings
 
 _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
 """A site's refusal to evaluate few rows. The report rewords it, since the data have no error.

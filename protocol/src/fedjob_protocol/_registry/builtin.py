@@ -477,7 +477,7 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message] | str, str]]] = {
     "Krum": (ComparingParameters, "fedjob_protocol.strategies._krum:Krum"),
     "Median": (NoParameters, "fedjob_protocol.strategies._trimmed_mean:Median"),
     "MultiKrum": (MultiKrumParameters, "fedjob_protocol.strategies._krum:MultiKrum"),
-    "Newton": (NewtonParameters, "fedjob_protocol.strategies._newton:Newton"),
+    "Newton": (NewtonParameters, "fedjob_workloads._tables.newton.strategy:Newton"),
     "Scaffold": (ScaffoldParameters, "fedjob_protocol.strategies._scaffold:Scaffold"),
     "Study": (
         "fedjob_workloads._studies.schemas.parameters:StudyParameters",

@@ -9,7 +9,7 @@ from statsmodels.duration.survfunc import SurvfuncRight
 from fedjob_client.errors import ClientError
 from fedjob_client.testing import simulate
 from fedjob_protocol.algorithms import AlgorithmError, Analysis, DisclosureError, Sum
-from fedjob_protocol.strategies._newton import Newton
+from fedjob_workloads._tables.newton.strategy import Newton
 from tests.support.analyses import Survival
 from tests.support.cohorts import OUTCOMES, cohorts
 

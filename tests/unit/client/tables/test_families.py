@@ -11,7 +11,7 @@ from fedjob_client.testing import simulate
 from fedjob_protocol._registry import builtin
 from fedjob_protocol.declaration import ModelTraits, NoParameters
 from fedjob_protocol.strategies._fedavg import FedAvg
-from fedjob_protocol.strategies._newton import Newton
+from fedjob_workloads._tables.newton.strategy import Newton
 
 
 class Exponential(Glm):

@@ -9,9 +9,9 @@ from fedjob_client._training.simulation import run_rounds
 from fedjob_client.trainer import EvalConfig
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol.strategies._fedavg import FedAvg
-from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.training import TrainingConfig
 from fedjob_workloads._tables.checks.local_survey import survey_here
+from fedjob_workloads._tables.newton.strategy import Newton
 from fedjob_workloads._tables.site import preprocessing
 from fedjob_workloads._tables.site.prediction import predict_rows
 from tests.support.cohorts import OUTCOMES, cohort, trainers

@@ -6,9 +6,9 @@ import statsmodels.api as sm
 from sklearn.linear_model import LogisticRegression
 
 from fedjob_client.testing import simulate
-from fedjob_protocol.strategies._newton import Newton
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.rehearsal import fit_here
+from fedjob_workloads._tables.newton.strategy import Newton
 from tests.support.cohorts import OUTCOMES, cohorts, trainers
 from tests.support.pooled_fit import assert_equals_statsmodels
 

@@ -7,9 +7,9 @@ import statsmodels.formula.api as smf
 
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import State
-from fedjob_protocol.strategies._newton import sums_of
 from fedjob_workloads._tables.checks.local_survey import survey_here
-from fedjob_workloads._tables.survey.confounding import confounded
+from fedjob_workloads._tables.newton.confounding import confounded
+from fedjob_workloads._tables.newton.strategy import sums_of
 from tests.support.cohorts import trainers
 
 MODELS = ["linear", "logistic", "poisson"]

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies._diagnostics import SEPARATED
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import effects, studied, trial, uneven_trial
 

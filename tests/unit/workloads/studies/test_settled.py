@@ -10,8 +10,8 @@ from scipy import stats
 from fedjob_client.errors import DataError
 from fedjob_client.testing import simulate
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies._newton import Newton
 from fedjob_workloads._studies.rounds.census import Census
+from fedjob_workloads._tables.newton.strategy import Newton
 from tests.unit.workloads.studies.trials import effects, studied, trial
 
 

@@ -7,11 +7,11 @@ from statsmodels.duration.hazard_regression import PHReg
 from statsmodels.duration.survfunc import SurvfuncRight, survdiff
 
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.survival import cox, event_times, room
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, timeline_of
 from fedjob_workloads._studies.survival.sketch import listed, sketch, sketch_shape
 from fedjob_workloads._studies.survival.times import Times
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from tests.unit.workloads.studies.cohorts import cohort
 from tests.unit.workloads.studies.trials import effects, studied
 

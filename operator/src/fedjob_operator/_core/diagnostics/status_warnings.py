@@ -12,7 +12,6 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.diagnostics.regression import regression_warnings
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.clients import client_titles
@@ -24,6 +23,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import non_finite_metrics
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRIC_NAME
+from fedjob_workloads._tables.jobs.regression import regression_warnings
 
 MAX_NAMED: Final = 3
 MESSAGES: Final[Mapping[Notice, str]] = {

@@ -31,8 +31,6 @@ from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._api.types import OnQuorumLoss
 from fedjob_operator._api.workload import built_in_model_name
-from fedjob_operator._core.diagnostics.member_advice import with_member_advice
-from fedjob_operator._core.diagnostics.regression import excess_parameters
 from fedjob_operator._core.diagnostics.transfers import with_remedy
 from fedjob_operator._core.scheduling.on_demand_pods import skipped_clients
 from fedjob_operator._core.state.clients import has_external, site_name
@@ -54,6 +52,8 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.jobs.member_advice import with_member_advice
+from fedjob_workloads._tables.jobs.regression import excess_parameters
 from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.statistic import PooledSurvey, SurveyStatistic
 

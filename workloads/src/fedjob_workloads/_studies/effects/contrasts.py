@@ -14,11 +14,11 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import are_unbounded
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.regression.fit import Estimates
 from fedjob_workloads._studies.rounds.task import Memory
+from fedjob_workloads._tables.newton.reasons import SEPARATED
+from fedjob_workloads._tables.newton.steps import are_unbounded
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 ALIASED: Final = "it needs a coefficient that cannot be told apart from others, as if a group lacks an arm (collinear)"

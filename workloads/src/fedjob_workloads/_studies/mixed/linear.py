@@ -21,9 +21,7 @@ from numpy.polynomial.chebyshev import Chebyshev, chebpts2
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies._diagnostics import aliasing_reasons
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -33,6 +31,8 @@ from fedjob_workloads._studies.mixed.scatter import mean_and_scatter, response
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator
 from fedjob_workloads._studies.regression.glm import GlmLikelihood
 from fedjob_workloads._studies.rounds.task import DONE, Memory
+from fedjob_workloads._tables.newton.reasons import aliasing_reasons
+from fedjob_workloads._tables.newton.steps import basis_of
 
 _SCAN_POINTS: Final = 28
 """The scan tries 0, 1, 2 and so on. Further out, the sites' means would vanish in the rounding of other products."""

@@ -23,7 +23,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import newton_step
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -32,6 +31,7 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.mixed.quadrature import SiteIntegral
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.rounds.task import DONE, Memory, prefixed, within
+from fedjob_workloads._tables.newton.steps import newton_step
 
 POINTS: Final = 25
 """The number of nodes with which a site integrates."""

@@ -23,10 +23,10 @@ import numpy as np
 from numpy.polynomial.hermite_e import hermegauss
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import BLOCK_ROWS, Design
 from fedjob_workloads._studies.regression.roots import root_of_score
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 
 class _Expansion(NamedTuple):

@@ -14,7 +14,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import ALIASED, basis_of
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -23,6 +22,7 @@ from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
+from fedjob_workloads._tables.newton.steps import ALIASED, basis_of
 
 SCATTER: Final = "scatter"
 

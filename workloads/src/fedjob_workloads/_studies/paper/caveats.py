@@ -7,9 +7,9 @@ for them.
 from collections.abc import Iterator, Sequence
 
 from fedjob_operator._report.document import CRUDE_LEGEND, HIDDEN, Report
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.paper.wording import Wording
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import Part
 
 

@@ -11,12 +11,12 @@ from typing import Any, Final
 from fedjob_operator._report.document import HIDDEN, Coefficient, SiteEffects
 from fedjob_operator._report.suppression import is_revealing, is_small
 from fedjob_protocol.declaration import Link
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.regression.heterogeneity import meta_analysis
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.result import Coefficient as StoredCoefficient
 from fedjob_workloads._studies.schemas.result import Heterogeneity, SiteEffect, StudyResult
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.paper.coefficients import wald_figures
 from fedjob_workloads._tables.schemas.estimates import Effect, Part
 

@@ -12,7 +12,6 @@ import numpy as np
 
 from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.rounds.view import View
@@ -27,6 +26,7 @@ from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._tables.formula.derived import spelled_out
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import SITE, Node, column
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 
 MAX_HAZARDS: Final = 1000
 """The most combinations of stratum and time, since the results of a study share one record."""

@@ -13,12 +13,12 @@ from typing import Final
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.regression.fit import NewtonFit
 from fedjob_workloads._studies.rounds.task import Memory
 from fedjob_workloads._studies.schemas.propensity import LogOdds
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 FAR_APART: Final = 1.2
 """With normal log odds d deviations apart, weighting one arm to the other keeps exp(-d²) of its size: here 24 %."""

@@ -14,7 +14,6 @@ import numpy as np
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_matrix import Column, Design, coded_columns
 from fedjob_workloads._studies.design.outcome import Outcome
@@ -29,6 +28,7 @@ from fedjob_workloads._studies.schemas.effects import containing, follows_from
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import Formula, label
 from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 
 TREATMENT_DESIGN: Final = "propensity-design"
 TREATMENT: Final = "propensity"

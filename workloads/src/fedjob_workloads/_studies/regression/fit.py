@@ -23,13 +23,13 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import MAX_STEPS, Derivatives, advance, are_unbounded, basis_of
-from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
+from fedjob_workloads._tables.newton.reasons import SEPARATED, aliasing_reasons
+from fedjob_workloads._tables.newton.steps import MAX_STEPS, Derivatives, advance, are_unbounded, basis_of
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 NOT_CONVERGED: Final = f"the fit has not converged within {MAX_STEPS} steps"

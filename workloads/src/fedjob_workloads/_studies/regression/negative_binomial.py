@@ -22,7 +22,6 @@ from numpy.polynomial import Polynomial
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives, basis_of
 from fedjob_protocol.declaration import Link, ModelTraits, StudyMethod, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -40,6 +39,7 @@ from fedjob_workloads._studies.regression.glm import START, PooledRate, site_int
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._tables.newton.steps import Derivatives, basis_of
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 NO_OVERDISPERSION: Final = "the counts vary no more than a Poisson model assumes"

@@ -22,7 +22,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.declaration import Link, ModelTraits, built_in
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -34,6 +33,7 @@ from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 MAX_LEVELS: Final = 50
 _OFFSET: Final = "offset"

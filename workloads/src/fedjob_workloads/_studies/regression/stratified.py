@@ -15,13 +15,13 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import basis_of
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, NewtonFit
 from fedjob_workloads._studies.regression.glm import GlmModel
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
+from fedjob_workloads._tables.newton.steps import basis_of
 
 _UNSTRATIFIED: Final = "unstratified"
 _NEAR: Final = 1.0

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import FEW_CLUSTERS
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.schemas.result import Coefficient, Regression, term_name
 from fedjob_workloads._tables.formula.functions import uncoded
 from fedjob_workloads._tables.formula.terms import Term
 from fedjob_workloads._tables.formula.tree import SITE
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import changes_much
 
 PERFECT: Final = 1e-20

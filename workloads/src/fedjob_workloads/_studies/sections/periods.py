@@ -12,7 +12,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, HypothesisTest
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, wald_test
 from fedjob_workloads._studies.rounds.task import Task
@@ -24,6 +23,7 @@ from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.periods import PeriodLikelihood
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._tables.formula.terms import Term, label
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 PERIODS: Final = "periods"

@@ -22,7 +22,6 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.patients import count_patients, patients_of
 from fedjob_protocol._tables.summary import MIN_CELL
-from fedjob_protocol.strategies._diagnostics import SEPARATED
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -31,6 +30,7 @@ from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.schemas.result import SiteEffect
 from fedjob_workloads._studies.sections.site_fit import fit_alone
+from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 

@@ -21,7 +21,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.consent import sent
@@ -36,6 +35,7 @@ from fedjob_workloads._studies.survival.efron import DERIVATIVES, LARGEST_PREDIC
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.times import exact_times, local_strata, tolerance_at
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 OVERFLOWS: Final = "overflows"
 _OVERFLOW_FLAG: Final = {OVERFLOWS: sent.fit.sum(about="whether a hazard is too large or small to compute")}

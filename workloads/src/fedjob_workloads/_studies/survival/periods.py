@@ -15,7 +15,6 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
@@ -32,6 +31,7 @@ from fedjob_workloads._studies.survival.other_events import with_other_events
 from fedjob_workloads._studies.survival.risk_sets import Timeline
 from fedjob_workloads._studies.survival.times import exact_times, period_of
 from fedjob_workloads._tables.formula.terms import Term
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

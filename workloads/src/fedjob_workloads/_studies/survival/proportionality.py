@@ -15,7 +15,6 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
-from fedjob_protocol._numerics.estimability import Derivatives
 from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
@@ -23,6 +22,7 @@ from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_te
 from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
 from fedjob_workloads._studies.survival.likelihood import CoxLikelihood
 from fedjob_workloads._tables.formula.terms import label
+from fedjob_workloads._tables.newton.steps import Derivatives
 
 GLOBAL: Final = "GLOBAL"
 """R's name for the test of all terms together."""

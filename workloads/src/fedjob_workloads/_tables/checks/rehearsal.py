@@ -28,10 +28,10 @@ from fedjob_protocol._tables.summary import Question, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
 from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.strategies._newton import Newton
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
+from fedjob_workloads._tables.newton.strategy import Newton
 from fedjob_workloads._tables.site.trainer import TableTrainer, table_of
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of

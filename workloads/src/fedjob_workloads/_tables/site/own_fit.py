@@ -14,8 +14,8 @@ from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import State, Totals
-from fedjob_protocol.strategies._diagnostics import SEPARATED
-from fedjob_protocol.strategies._newton import Newton, sums_of
+from fedjob_workloads._tables.newton.reasons import SEPARATED
+from fedjob_workloads._tables.newton.strategy import Newton, sums_of
 from fedjob_workloads._tables.site.rows import PreparedRows
 
 MAX_STEPS: Final = 200

@@ -24,7 +24,6 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.estimability import Derivatives, advance, are_unbounded, basis_of
 from fedjob_protocol._numerics.patients import patient_total
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, Estimate, Fit, FitState, Inestimable
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
@@ -42,8 +41,9 @@ from fedjob_protocol.algorithms import (
 )
 from fedjob_protocol.algorithms._site import Rows
 from fedjob_protocol.declaration import built_in
-from fedjob_protocol.strategies._diagnostics import SEPARATED, aliasing_reasons
 from fedjob_protocol.wire import MAX_MESSAGE, Message, Number
+from fedjob_workloads._tables.newton.reasons import SEPARATED, aliasing_reasons
+from fedjob_workloads._tables.newton.steps import Derivatives, advance, are_unbounded, basis_of
 
 _KEPT: Final = ("directions", "causes", "accepted", "loss", "gain")
 """The entries of the memory that a checkpoint keeps for the next step."""
