@@ -17,14 +17,14 @@ from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.inputs import declaration
-from fedjob_workloads._studies.inputs.statistics import AskedInputs, InputSurvey
+from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan import progress
 from fedjob_workloads._studies.policy import POLICY
 from fedjob_workloads._studies.regression import glm
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.task import DONE, Task
 from fedjob_workloads._studies.rounds.view import Section
-from fedjob_workloads._studies.schemas.inputs import plan_inputs
+from fedjob_workloads._studies.schemas.inputs import AskedInputs, plan_inputs
 from fedjob_workloads._studies.schemas.outline import InputOutline
 from fedjob_workloads._studies.site import table as site_table
 from fedjob_workloads._studies.site.project import route

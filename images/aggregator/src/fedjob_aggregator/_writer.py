@@ -43,13 +43,14 @@ from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._numerics.halves import Halves, halves_among
 from fedjob_protocol._numerics.tensor_description import description_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._registry.workloads import part_of_tables
+from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_protocol._steps.averaging import Averaging, as_algorithm
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.strategies.strategy import Strategy
-from fedjob_workloads._tables.newton.confounding import confounded
 
 FINGERPRINT: Final = {
     "aggregator": __version__,
@@ -306,7 +307,8 @@ class Writer:
         if attempt.round == 1 and traits.fits_regression:
             initial_record = self._store.log.record(0)
             if initial_record and initial_record.survey:
-                confounding = confounded(initial_record.survey, self._step.state, totals.values)
+                statistics = part_of_tables("statistics", WorkloadStatistics)
+                confounding = statistics.confounded(initial_record.survey, self._step.state, totals)
         return checkpoint, {
             "confounded": confounding,
             "is_zero_total": is_only_masked and is_zero_total(totals),

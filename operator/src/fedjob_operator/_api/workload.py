@@ -11,6 +11,7 @@ from typing import Any, ClassVar, Literal
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
+from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
 from fedjob_protocol._registry.workloads import part_of_job
@@ -49,6 +50,10 @@ class WorkloadRules:
 
     def data_parameter_problems(self, _parameters: Mapping[str, Any], /) -> Iterable[tuple[str, str]]:
         """Return the name and the message of each refused entry in the ``data.parameters`` of a job or a group."""
+        return ()
+
+    def privacy_problems(self, _spec: FederatedJobSpec, _privacy: Privacy, /) -> Iterable[Problem]:
+        """Return what a private job has to state about the workload's data sets, since no site will tell it."""
         return ()
 
     def missing_classes_remedy(self, _parameters: Mapping[str, Any], /) -> str | None:

@@ -5,11 +5,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._core.state.sites import site_indices
-from fedjob_operator._core.state.workload import status_rules_of
+from fedjob_operator._core.state.workload import status_rules_of, table_status
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.fit import FitState
-from fedjob_workloads._tables.jobs.regression import regression_warnings
 
 _FEW_ROWS: Final = re.compile(r"DataError: fewer than \d+ (rows|patients) (are held out|to evaluate)")
 """A site's refusal to evaluate few rows. The report rewords it, since the data have no error.
@@ -22,7 +21,7 @@ def round_warnings(results: JobResults) -> Iterator[str]:
     final = results.final
     if final.fit is not None and final.fit.state is not FitState.CONVERGED:
         yield "the job stopped before the fit had converged, so there are no coefficients"
-    of_fit = [warning for record in results.records for warning in regression_warnings(record)]
+    of_fit = [warning for record in results.records for warning in table_status().fit_warnings(record)]
     yield from (message for _, message in of_fit)
     if final.evaluation_problem:
         problem = _FEW_ROWS.sub(f"too few {results.unit} to evaluate", final.evaluation_problem)

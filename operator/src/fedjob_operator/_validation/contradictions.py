@@ -17,7 +17,9 @@ from typing import Final
 from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.resolve import (
+    built_in_data,
     clients_per_round,
+    data_name_path,
     group_capacity,
     lacks_sites,
     min_reports,
@@ -26,6 +28,7 @@ from fedjob_operator._api.resolve import (
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode
+from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.gpus import gpu_contradictions
@@ -38,7 +41,8 @@ from fedjob_operator._validation.silence import silence_contradictions
 from fedjob_operator._validation.stateless import stateless_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
-from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STRATEGIES
+from fedjob_protocol._registry.workloads import MissingWorkloadError, require_built_in
 from fedjob_protocol.config import DataOverride, Partition, PartitionScheme
 from fedjob_protocol.declaration import MAX_COMPARED, ComparingParameters
 
@@ -51,6 +55,8 @@ NO_PERSONAL_SERVERS: Final = (
 
 def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
     """Return the contradictions in a spec, in the order of a manifest."""
+    if missing := list(_missing_workloads(spec)):  # the other rules would ask them
+        return missing
     return [
         *_initial_model_problems(spec),
         *_data_problems(spec),
@@ -70,6 +76,21 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_storage_problems(spec),
         *_evaluation_problems(spec),
     ]
+
+
+def _missing_workloads(spec: FederatedJobSpec) -> Iterator[Problem]:
+    names = {
+        "spec.model.name": (built_in_model_name(spec), MODELS),
+        "spec.strategy.name": (spec.strategy.name, STRATEGIES),
+    }
+    for index, group in enumerate(spec.client_groups):
+        names[f"{data_name_path(index, group)}.name"] = (built_in_data(spec, group), DATA_SETS)
+    for path, (name, built_in) in names.items():
+        try:
+            if name is not None and name in built_in:
+                require_built_in(name)
+        except MissingWorkloadError as error:
+            yield Problem(path, f"is {name}, but {error}")
 
 
 def _initial_model_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

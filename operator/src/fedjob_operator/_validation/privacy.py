@@ -31,14 +31,14 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name
+from fedjob_operator._api.workload import WorkloadRules, built_in_model_name
 from fedjob_operator._validation.traits import PRIVACY_RULES, broken_rules
 from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
 from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol.aggregator_api import Acknowledgement, Weighting
 from fedjob_protocol.config import Device
-from fedjob_workloads._tables.jobs.private_jobs import private_table_problems
 
 LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _FLOWER: Final = "fedjob_client.flower:App"
@@ -96,7 +96,7 @@ def privacy_problems(spec: FederatedJobSpec, *, is_packed_later: bool = False) -
         yield from _record_privacy_problems(spec)
     if settings := privacy.of_unit(PrivacyUnit.CLIENT):
         yield from _client_privacy_problems(spec, settings)
-    yield from private_table_problems(spec, privacy)
+    yield from part_of_tables("rules", WorkloadRules).privacy_problems(spec, privacy)
 
 
 def valueless_privacy(document: Any) -> list[Problem]:

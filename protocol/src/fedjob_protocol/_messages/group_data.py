@@ -48,3 +48,9 @@ def _united_rules(job_rules: dict[str, Any], group_rules: dict[str, Any]) -> dic
         else:
             united[name] = group_rule
     return united
+
+
+def copied(first: str, second: str) -> str:
+    """Describe two clients whose files are equal."""
+    remedy = "give each client its own data, or name them only in spec.data, with partition: {scheme: IID}"
+    return f"{first} and {second} have identical data, so the job would count those rows several times; {remedy}"

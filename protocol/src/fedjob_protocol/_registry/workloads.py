@@ -18,6 +18,7 @@ from fedjob_protocol._registry.builtin import (
     WORKLOAD_OF_MODEL,
     WORKLOAD_PARTS,
 )
+from fedjob_protocol._tables.summary import TABLE
 
 PartName = Literal[
     "rules",
@@ -93,6 +94,23 @@ def part_of_job(
 def part_of_data(name: PartName, base: type[Part], data: str | None) -> Part:
     """Import a part of the workload that reads a data set, for a question that no model or algorithm changes."""
     return part_of_job(name, base, None, None, data)
+
+
+def part_of_tables(name: PartName, base: type[Part]) -> Part:
+    """Import a part of the workload of tables, or return the defaults of ``base`` if that is not installed.
+
+    This is for programs that cannot tell a job's data set, since a custom trainer or a site's policy may choose it.
+    """
+    return part_of_data(name, base, TABLE) if is_installed(WORKLOAD_OF_DATA[TABLE]) else base()
+
+
+def require_built_in(name: str) -> None:
+    """Raise `MissingWorkloadError` if a built-in strategy, model or data set belongs to a workload that is missing."""
+    _parameters, implementation = BUILT_IN[name]
+    package, folder, *_ = implementation.split(".")
+    workload = folder.removeprefix("_")
+    if package == "fedjob_workloads" and not is_installed(workload):
+        raise MissingWorkloadError(workload)
 
 
 def all_parts(name: PartName, base: type[Part]) -> list[Part]:

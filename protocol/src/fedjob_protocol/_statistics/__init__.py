@@ -6,6 +6,6 @@ the aggregator instead, since they need a round's commit. Under secure aggregati
 integers of which only the total can be read. The *schema*, the list of declared columns without figures, fixes the
 layout of the survey's sums.
 
-Start with `interface`, then `survey`. `known` lists all statistics, and a workload adds its own through `workload`.
-This folder may import `_survey`, the messages and the layers below them. It does no I/O.
+Start with `interface`. `known` lists all statistics, and a workload adds its own, such as the survey, through
+`workload`. This folder may import the messages and the layers below them. It does no I/O.
 """

@@ -7,7 +7,7 @@ The operator sends the question of an `Inquiry`. Each client calls ``check_discl
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final, Generic, Literal, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Generic, Literal, Protocol, TypeAlias, TypeVar
 
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._messages.screening_api import AskedCounts, ScreeningStep, Transcript
@@ -19,10 +19,6 @@ from fedjob_protocol._tables.summary import MAX_NOTES, Question, SiteSummary, Ta
 from fedjob_protocol.aggregator_api import ModelReference
 from fedjob_protocol.algorithms import Algorithm, Sum
 from fedjob_protocol.wire import MAX_MESSAGE, Answer, Message
-from fedjob_workloads._studies.schemas.inputs import StudyInput
-from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.outline import SiteOutline
-from fedjob_workloads._tables.survey.mismatches import Findings
 
 EXAMPLES: Final = "examples"
 """The channel of a masked answer with the client's number of examples, which is not masked."""
@@ -34,6 +30,8 @@ in them. The party sends secret random numbers in their place. This list stays a
 
 QuestionT = TypeVar("QuestionT", bound=Message)
 ResultT = TypeVar("ResultT")
+PooledSurvey: TypeAlias = tuple[TableSurvey, Preparation | None]
+"""The result of a survey. It has no preparation if the sites do not fit together."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,6 +51,15 @@ class Inquiry(Generic[QuestionT, ResultT]):
     """The clients that did not answer in time."""
     result: ResultT | None = None
     """Set by the last update. Until then, the sites are asked the new question."""
+
+
+@dataclass(slots=True)
+class Findings:
+    """Messages by their severity. Only errors fail the job."""
+
+    errors: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
 
 
 class Screener(Protocol):
@@ -89,11 +96,8 @@ class StatisticSite(Protocol):
     def blinded_columns(self) -> frozenset[str]:
         """Return the keys of the columns whose sums are `BLINDED`."""
 
-    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
-        """Describe the values that the job computes from the columns of its table."""
-
-    def outcome_counts(self, question: AskedOutcomes) -> OutcomeCounts:
-        """Count the rows of its table that lack an outcome, and flag the outcomes that it has."""
+    def describe(self, question: Message) -> Any:
+        """Answer a workload's own question about its table. Raises an exception if the job has another workload."""
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Write the result of a check to the client's own log."""

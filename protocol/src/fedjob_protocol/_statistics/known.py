@@ -8,26 +8,45 @@ follows a job's survey. A new statistic needs a member of `Purpose`, and an entr
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from fedjob_protocol._registry.workloads import all_parts, part_of_job
+from typing_extensions import override
+
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._registry.workloads import all_parts, part_of_job, part_of_tables
 from fedjob_protocol._statistics.evaluation import Evaluation
 from fedjob_protocol._statistics.interface import Statistic, SurveyCheck
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening
 from fedjob_protocol._statistics.workload import WorkloadStatistics
-from fedjob_workloads._tables.survey.comparison import Comparison
-from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 
 
-def _all_statistics() -> Iterator[Statistic[Any, Any]]:
-    yield Screening()
-    yield from COUNTING_STATISTICS
-    yield SurveyStatistic()
-    yield Comparison()
+def _installed() -> Iterator[Statistic[Any, Any]]:
+    """Yield the common statistics first, so that a search imports no workload that the job does not need."""
+    yield from (Evaluation(), Screening(), *COUNTING_STATISTICS)
+    yield from part_of_tables("statistics", WorkloadStatistics).statistics()
     for part in all_parts("statistics", WorkloadStatistics):
         yield from part.statistics()
-    yield Evaluation()
 
 
-STATISTICS: Final[dict[str, Statistic[Any, Any]]] = {statistic.purpose: statistic for statistic in _all_statistics()}
+class _ByPurpose(Mapping[str, Statistic[Any, Any]]):
+    """The installed statistics. A round, with the purpose ``Update``, has none."""
+
+    @override
+    def __getitem__(self, purpose: str) -> Statistic[Any, Any]:
+        if purpose != Purpose.UPDATE:
+            for statistic in _installed():
+                if statistic.purpose == purpose:
+                    return statistic
+        raise KeyError(purpose)
+
+    @override
+    def __iter__(self) -> Iterator[str]:
+        return (purpose for purpose in Purpose if purpose in self)
+
+    @override
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+STATISTICS: Final = _ByPurpose()
 
 
 def survey_checks(
@@ -41,8 +60,6 @@ def survey_checks(
         parameters: The job's ``strategy.parameters``.
         site_names: The name of each client in warnings.
     """
-    statistics = dict(STATISTICS)
-    part = part_of_job("statistics", WorkloadStatistics, model, algorithm)
-    for check in part.checks_of_job(parameters, site_names):
-        statistics[check.purpose] = check  # replaces the instance without parameters, and keeps its place
-    return [statistic for statistic in statistics.values() if isinstance(statistic, SurveyCheck)]
+    of_tables = part_of_tables("statistics", WorkloadStatistics)
+    of_job = part_of_job("statistics", WorkloadStatistics, model, algorithm)
+    return [*of_tables.checks_of_job(parameters, site_names), *of_job.checks_of_job(parameters, site_names)]

@@ -80,8 +80,12 @@ class StepTask(Message):
     @classmethod
     def _typed(cls, question: object, info: ValidationInfo) -> Message | None:
         """Parse the question as the message that its statistic defines. A round has none."""
-        statistic = STATISTICS.get(info.data.get("purpose", ""))
-        return statistic.question_type.model_validate(question or {}) if statistic else None
+        purpose = info.data.get("purpose", Purpose.UPDATE)
+        if purpose is Purpose.UPDATE:
+            return None
+        if purpose not in STATISTICS:
+            raise ValueError(f"this installation lacks the code for {purpose}; install fedjob with its workloads")
+        return STATISTICS[purpose].question_type.model_validate(question or {})
 
     @model_validator(mode="after")
     def _consistent(self) -> Self:
@@ -237,7 +241,7 @@ class StepView(Answer):
     @classmethod
     def _typed(cls, answers: dict[int, ClientAnswer], info: ValidationInfo) -> dict[int, ClientAnswer]:
         """Parse each value as the answer that the statistic defines. A round has none."""
-        statistic = STATISTICS.get(info.data.get("purpose", ""))
+        statistic = STATISTICS.get(info.data.get("purpose", Purpose.UPDATE))
         if statistic is None:
             return {}
         parsed = dict(answers)

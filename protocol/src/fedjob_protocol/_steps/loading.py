@@ -22,6 +22,7 @@ from pydantic import ValidationError
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._registry.builtin import STRATEGIES, implementation
 from fedjob_protocol._registry.references import module_of, traits_line
+from fedjob_protocol._registry.workloads import MissingWorkloadError, require_built_in
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.parameters import ParameterError, construct, field_errors
 from fedjob_protocol._steps.tracebacks import located
@@ -136,13 +137,15 @@ def _prototype(name: str, parameters_json: str) -> Strategy | Algorithm:
 
 
 def _create_built_in(name: str, given: Mapping[str, Any]) -> Strategy | Algorithm:
-    kind = implementation(name)
     try:
+        require_built_in(name)
         parameters = STRATEGIES[name].model_validate(given)
+    except MissingWorkloadError as error:
+        raise _refusal(name, str(error)) from None
     except ValidationError as error:
         raise _refusal(name, field_errors(error)) from None
     stated = {field: getattr(parameters, field) for field in parameters.model_fields_set}  # without cached properties
-    strategy: Strategy | Algorithm = kind(**stated)
+    strategy: Strategy | Algorithm = implementation(name)(**stated)
     return strategy
 
 

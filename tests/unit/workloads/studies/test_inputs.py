@@ -1,7 +1,6 @@
 """A study's subset, dates and computed terms are compared between the sites, plain and masked."""
 
 import re
-from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
@@ -53,10 +52,7 @@ def compared(folder, tables, study, *, is_masked, limits=OWN_CLIENT):
     """Return the findings about the inputs, with each message passed through JSON."""
     names = dict(enumerate("abcdefgh"[: len(tables)]))
     trainers = table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
-    sites = [
-        SimpleNamespace(outline=partial(each.site.outline, limits=each.limits), has_noise=False, tell_owner=print)
-        for each in trainers.values()
-    ]
+    sites = [SimpleNamespace(describe=each.describe, has_noise=False, tell_owner=print) for each in trainers.values()]
     survey, preparation = pool(survey_here(trainers)[0].sites, "none")
     checks = [InputSurvey(study=study, site_names=names)]
     while checks:

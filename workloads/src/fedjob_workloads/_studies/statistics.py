@@ -1,7 +1,4 @@
-"""Add a study's exchanges to the survey: they compare its subset, dates, computed terms and outcomes between sites.
-
-Operator and clients both load this part when they start.
-"""
+"""Add a study's exchanges to the survey: they compare its subset, dates, computed terms and outcomes between sites."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final

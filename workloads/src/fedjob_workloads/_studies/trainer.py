@@ -76,14 +76,15 @@ class StudyTrainerPart(TableWorkload):
         self, sources: Mapping[str, TableSource], survey: TableSurvey, preparation: Preparation
     ) -> TableSurvey:
         """Add the findings about the subset, dates, computed terms and outcomes."""
-        first_source = next(iter(sources.values()))
-        study = _study_table(first_source.site).study
+        tables = {name: (_study_table(source.site), source.limits) for name, source in sources.items()}
+        first_table, _ = next(iter(tables.values()))
+        study = first_table.study
         if question := InputSurvey(study=study).question_after(survey, preparation):
-            outlines = {name: source.site.outline(question.inputs, source.limits) for name, source in sources.items()}
+            outlines = {name: table.outline(question.inputs, limits) for name, (table, limits) in tables.items()}
             survey = with_findings(survey, InputSurvey.purpose, plain_findings(question.inputs, outlines))
         comparison = OutcomeComparison(study=study)
         if asked := comparison.question_after(survey, preparation):
-            counts = {name: source.site.outcome_counts(asked, source.limits) for name, source in sources.items()}
+            counts = {name: table.outcome_counts(asked, limits) for name, (table, limits) in tables.items()}
             survey = with_findings(survey, comparison.purpose, comparison.plain_findings(asked, counts))
         return survey
 

@@ -26,9 +26,7 @@ from fedjob_protocol._statistics.interface import Inquiry, Screener, Statistic
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.summary import Question, SiteSummary
-from fedjob_workloads._studies.schemas.inputs import StudyInput
-from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.outline import SiteOutline
+from fedjob_protocol.wire import Answer, Message
 
 NO_TABLE: Final = "its data set is not table, unlike that of the others; a site names it in its policy"
 
@@ -84,15 +82,9 @@ class AnsweringSite:
         """Return the keys of the columns whose totals may be those of too few sites."""
         return self._table().blinded_columns()
 
-    def outline(self, inputs: Sequence[StudyInput]) -> SiteOutline:
-        """Describe the values that the job computes from the table's columns."""
-        table = self._table()
-        return table.site.outline(inputs, table.limits)
-
-    def outcome_counts(self, question: AskedOutcomes) -> OutcomeCounts:
-        """Count the rows that lack an outcome, and flag the outcomes that the table has."""
-        table = self._table()
-        return table.site.outcome_counts(question, table.limits)
+    def describe(self, question: Message) -> Answer:
+        """Answer a workload's own question about the table."""
+        return self._table().describe(question)
 
     def tell_owner(self, title: str, warnings: Sequence[str]) -> None:
         """Log the result of a check."""

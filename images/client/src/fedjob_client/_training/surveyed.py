@@ -22,6 +22,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.algorithms._site import Rows
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.wire import Answer, Message
 
 
 class NotSurveyedError(DataError):
@@ -96,6 +97,10 @@ class SurveyedTrainer(Trainer, ABC):
     @abstractmethod
     def blinded_columns(self) -> frozenset[str]:
         """Return the keys of the columns whose totals may be those of too few sites."""
+
+    @abstractmethod
+    def describe(self, question: Message) -> Answer:
+        """Answer the question of a workload's statistic."""
 
     @abstractmethod
     def continued(self, stored: Preparation, surveyed: Preparation) -> Preparation:

@@ -4,8 +4,7 @@ from fedjob_operator._core.state.clients import client_group, site_name
 from fedjob_operator._core.state.conditions import failed
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.group_data import effective_data
-from fedjob_workloads._tables.survey.warnings import copied
+from fedjob_protocol._messages.group_data import copied, effective_data
 
 
 def compare_rows(context: Context) -> Step | None:

@@ -16,14 +16,13 @@ from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, roun
 from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.sites import site_warnings
-from fedjob_operator._core.state.workload import status_rules_of
+from fedjob_operator._core.state.workload import status_rules_of, table_status
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.metric_names import is_loss
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import non_finite_metrics
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE, MAX_METRIC_NAME
-from fedjob_workloads._tables.jobs.regression import regression_warnings
 
 MAX_NAMED: Final = 3
 MESSAGES: Final[Mapping[Notice, str]] = {
@@ -64,7 +63,8 @@ def _warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str
     yield from status_rules_of(job.spec).round_warnings(job, record)
     yield from _silence_warnings(job, record)
     yield from site_warnings(job, record)
-    yield from regression_warnings(record)
+    if record.fit or record.confounded:
+        yield from table_status().fit_warnings(record)
     yield from _notice_warnings(job, record)
     yield from _partial_metrics(job, record)
 

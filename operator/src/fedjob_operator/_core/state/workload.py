@@ -13,7 +13,9 @@ from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._registry.workloads import part_of_job
+from fedjob_protocol._registry.workloads import part_of_job, part_of_tables
+from fedjob_protocol._tables.preparation import Preparation
+from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 
 
@@ -41,6 +43,23 @@ class WorkloadStatus:
     def attempt_failure(self, _job: FederatedJob, _failures: Sequence[FailedClient], /) -> tuple[Reason, str] | None:
         """Return the reason and the message with which an abandoned attempt fails the job; ``None`` allows a retry."""
         return None
+
+    def shown_survey(self, _spec: FederatedJobSpec, survey: TableSurvey, /) -> TableSurvey:
+        """Return a survey of its data sets with the wording for this job's status and report."""
+        return survey
+
+    def preparation_problem(self, _spec: FederatedJobSpec, _preparation: Preparation, /) -> str | None:
+        """Return why the job cannot train on the data as the survey has prepared them."""
+        return None
+
+    def fit_warnings(self, _record: RoundRecord, /) -> Iterable[tuple[str, str]]:
+        """Return the reason and the message of each warning about a round's ``fit`` and ``confounded``."""
+        return ()
+
+
+def table_status() -> WorkloadStatus:
+    """Return the status rules for all surveyed jobs."""
+    return part_of_tables("status", WorkloadStatus)
 
 
 def status_rules_of(spec: FederatedJobSpec) -> WorkloadStatus:

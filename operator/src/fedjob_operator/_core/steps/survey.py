@@ -37,6 +37,7 @@ from fedjob_operator._core.state.clients import has_external, site_name
 from fedjob_operator._core.state.conditions import departed_members, failed, missing_clients, progressing
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import after
+from fedjob_operator._core.state.workload import table_status
 from fedjob_operator._core.steps.collector import Collected, Collector
 from fedjob_operator._core.steps.secure_sums import Refused
 from fedjob_operator._core.steps.secure_totals import described
@@ -45,17 +46,25 @@ from fedjob_protocol._codes.reasons import PERMANENT, Reason
 from fedjob_protocol._codes.routes import MAX_JSON_BODY_BYTES
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
-from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic, SurveyCheck, with_findings
+from fedjob_protocol._privacy.secure_api import Purpose
+from fedjob_protocol._registry.workloads import part_of_tables
+from fedjob_protocol._statistics.interface import (
+    Findings,
+    Inquiry,
+    PooledSurvey,
+    QuestionT,
+    ResultT,
+    Statistic,
+    SurveyCheck,
+    with_findings,
+)
 from fedjob_protocol._statistics.known import survey_checks
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS, Screening, is_screened
+from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Question, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_protocol.wire import Message
-from fedjob_workloads._tables.jobs.member_advice import with_member_advice
-from fedjob_workloads._tables.jobs.regression import excess_parameters
-from fedjob_workloads._tables.survey.mismatches import Findings
-from fedjob_workloads._tables.survey.statistic import PooledSurvey, SurveyStatistic
 
 MAX_SURVEY_BYTES: Final = MAX_JSON_BODY_BYTES // 2
 MAX_MEMBER_BYTES: Final = MAX_REQUEST_CHARACTERS - 4096
@@ -103,8 +112,8 @@ def conduct(context: Context, current: CurrentRound) -> Step | None:
     status = status.model_copy(update={"survey": result})
     if preparation is None:  # the tables do not fit together
         return failed(context, status, Reason.TABLE_MISMATCH, shortened(survey.errors, most=4, separator=". "))
-    if excess := excess_parameters(context.spec, preparation):
-        return failed(context, status, Reason.TABLE_MISMATCH, excess)
+    if problem := table_status().preparation_problem(context.spec, preparation):
+        return failed(context, status, Reason.TABLE_MISMATCH, problem)
     if len(text) > MAX_SURVEY_BYTES:
         message = f"the summaries have {len(text)} bytes, more than {MAX_SURVEY_BYTES}; use fewer columns or clients"
         return failed(context, status, Reason.TABLE_MISMATCH, message)
@@ -129,11 +138,13 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
     """Return the survey with the warnings of the checks that follow it, or the next step towards that."""
     spec = context.spec
     privacy = client_privacy(spec)
-    statistic = SurveyStatistic(
-        model=built_in_model_name(spec),
-        site_names={index: site_name(context.job, index) for index in intent.clients},
-        has_noise=privacy is not None and privacy.differential is not None,
-    )
+    model = built_in_model_name(spec)
+    site_names = {index: site_name(context.job, index) for index in intent.clients}
+    has_noise = privacy is not None and privacy.differential is not None
+    statistic = part_of_tables("statistics", WorkloadStatistics).survey(model, site_names, has_noise=has_noise)
+    if statistic is None:
+        message = "the clients have tables, but the operator lacks the code for them; install fedjob with its workloads"
+        return failed(context, context.status, Reason.INVALID_SPEC, message)
     first_question = _screen(context, current, intent) if is_screened(project_of(spec), privacy) else Question()
     if isinstance(first_question, Step):
         return first_question
@@ -142,7 +153,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
         return outcome
     survey, preparation = outcome
 
-    checks = survey_checks(statistic.model, spec.strategy.name, spec.strategy.parameters, statistic.site_names)
+    checks = survey_checks(model, spec.strategy.name, spec.strategy.parameters, site_names)
     while checks and preparation and not survey.errors:
         check = checks.pop(0)
         question = check.question_after(survey, preparation)
@@ -159,7 +170,7 @@ def _checked_survey(context: Context, current: CurrentRound, intent: SurveyStatu
         survey = survey.model_copy(update={"warnings": (warning, *survey.warnings)})
     if survey.errors:
         preparation = None
-    return with_member_advice(spec, survey), preparation
+    return table_status().shown_survey(spec, survey), preparation
 
 
 def _screen(context: Context, current: CurrentRound, intent: SurveyStatus) -> Step | Question:
@@ -342,7 +353,7 @@ def _ask(context: Context, current: CurrentRound, intent: SurveyStatus, collecte
     if awaits_deadline:  # clients that have become ready since may still take part
         remaining |= context.pods.ready
     remaining.difference_update(gone)
-    has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not SurveyStatistic.purpose
+    has_later_sum = status.secure_sum is not None and status.secure_sum.purpose is not Purpose.SURVEY
     is_sealed = collected.is_sealed or has_later_sum
     if is_sealed or not _are_enough(context, remaining):
         return _await_clients(context, gone, collected)

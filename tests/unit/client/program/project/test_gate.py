@@ -11,7 +11,8 @@ from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._messages.screening_api import AskedCounts, Transcript
 from fedjob_protocol._statistics.screening import COUNTING_STATISTICS
 from fedjob_protocol._tables.summary import Question
-from fedjob_workloads._studies.inputs.statistics import AskedInputs, InputSurvey
+from fedjob_workloads._studies.inputs.statistics import InputSurvey
+from fedjob_workloads._studies.schemas.inputs import AskedInputs
 from fedjob_workloads._tables.cohort import changes
 from fedjob_workloads._tables.survey.statistic import SurveyStatistic
 from tests.unit.client.program.project.sites import ROWS, SITES, SiteRefusalError, patients

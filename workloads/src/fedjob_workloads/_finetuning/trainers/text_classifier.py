@@ -48,9 +48,8 @@ class TextClassifierTrainer(TextTrainer, Classifier):
         config = model.config.get_text_config()
         # A decoder classifies by the last token that is not padding, so it has to know the token for that.
         config.pad_token_id = self.processor.pad_token_id
-        # Gradient checkpointing turns the cache of keys and values off, which changes the rounding. So a GPU never
-        # uses that cache. The CPU keeps it, and with it the digests of releases.
-        if self.device.type == "cuda" and getattr(config, "use_cache", False):
+        # Gradient checkpointing turns the cache of keys and values off, which changes the rounding. So it is never on.
+        if getattr(config, "use_cache", False):
             config.use_cache = False
         if self._freezes_embeddings and not self._lora:  # adapters leave them frozen anyway
             model.get_input_embeddings().requires_grad_(requires_grad=False)

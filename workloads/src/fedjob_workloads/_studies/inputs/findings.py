@@ -10,12 +10,12 @@ from functools import partial
 from typing import TypeAlias
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._statistics.interface import Findings
 from fedjob_workloads._studies.inputs.flags import OTHER_SHARE, InputFlag, flag_name, share_flag, sites_by_flag
 from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
 from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._studies.survival.advice import competing_events
 from fedjob_workloads._tables.survey import warnings as _warnings
-from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.rules import CODINGS
 from fedjob_workloads._tables.survey.warnings import _AS_GAP, CHECK_UNIT, GAP_OR_VALID, RECODE, SOME_SITE
 

@@ -15,7 +15,7 @@ from typing_extensions import override
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.sums import is_blinded
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Findings, Inquiry, StatisticSite, SurveyCheck
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Channel, DisclosureError, Each, Sum, Totals, Traits
@@ -35,7 +35,6 @@ from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.schemas import withheld
-from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.statistic import distinct_names
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
@@ -89,7 +88,7 @@ class OutcomeComparison(SurveyCheck[AskedOutcomes]):
 
     @override
     def contribute(self, state: OutcomeState, site: StatisticSite) -> Mapping[str, Any]:
-        counts = site.outcome_counts(state.question)
+        counts: OutcomeCounts = site.describe(state.question)
         if not state.is_masked:
             return {self.answer_channel: counts}
         answer: dict[str, Any] = {EXAMPLES: counts.analysed, **counts.entries}

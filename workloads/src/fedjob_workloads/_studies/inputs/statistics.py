@@ -15,11 +15,10 @@ from typing import Any, Final, TypeAlias
 from typing_extensions import override
 
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, Findings, Inquiry, StatisticSite, SurveyCheck
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
-from fedjob_protocol.wire import Message
 from fedjob_workloads._studies.inputs.findings import described, masked_findings, plain_findings
 from fedjob_workloads._studies.inputs.flags import InputFlag, flag_layout, flags_against_totals
 from fedjob_workloads._studies.inputs.totals import (
@@ -29,23 +28,16 @@ from fedjob_workloads._studies.inputs.totals import (
     outline_sums,
     pooled_outline,
 )
-from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput, plan_inputs
+from fedjob_workloads._studies.schemas.inputs import AskedInputs, InputKind, StudyInput, plan_inputs
 from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.survey.comparison import may_compare
 from fedjob_workloads._tables.survey.flags import THIS_SITE
-from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.statistic import distinct_names
 from fedjob_workloads._tables.survey.warnings import CHECK_UNIT
 
 _OMISSION: Final = "the sites were not compared in the subset, dates and computed terms"
-
-
-class AskedInputs(Message):
-    """The question for the outlines. A site describes only the inputs that follow from its own copy of the study."""
-
-    inputs: tuple[StudyInput, ...] = ()
 
 
 @dataclass(slots=True, kw_only=True)
@@ -115,7 +107,7 @@ class InputSurvey(SurveyCheck[AskedInputs]):
 
     @override
     def contribute(self, state: OutlineState, site: StatisticSite) -> Mapping[str, Any]:
-        outline = site.outline(state.question.inputs)
+        outline: SiteOutline = site.describe(state.question)
         if not state.is_masked:
             return {self.answer_channel: outline}
         answer: dict[str, Any] = {EXAMPLES: outline.analysed, **outline_sums(outline)}
@@ -170,7 +162,7 @@ class InputComparison(SurveyCheck[PooledOutline]):
     @override
     def contribute(self, state: FlagState, site: StatisticSite) -> Mapping[str, Any]:
         inputs = _inputs(state)
-        outline = site.outline(inputs)
+        outline: SiteOutline = site.describe(AskedInputs(inputs=tuple(inputs)))
         flags = flags_against_totals(outline, state.question)
         if not outline.is_partition:  # sites that divide one file differ by design
             # The job warns if two sites are nearly far. This site cannot see the other, so it always tells its owner.

@@ -50,6 +50,12 @@ class StudyInput(Message):
     """True in a project, which describes all rows, if the subset reads the input and so may leave out its codes."""
 
 
+class AskedInputs(Message):
+    """The question for the outlines. A site describes only the inputs that follow from its own copy of the study."""
+
+    inputs: tuple[StudyInput, ...] = ()
+
+
 class InputUse(NamedTuple):
     """The expression of an input, and the names of the models that have it."""
 

@@ -32,6 +32,7 @@ from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Design, Kind, Outcome
 from fedjob_protocol.config import ClientConfig, ModelConfig
+from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.rules import refused_in
 from fedjob_workloads._studies.design.evaluation import site_column
@@ -41,7 +42,7 @@ from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.inputs.declaration import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
-from fedjob_workloads._studies.schemas.inputs import StudyInput
+from fedjob_workloads._studies.schemas.inputs import AskedInputs, StudyInput
 from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
 from fedjob_workloads._studies.schemas.outline import SiteOutline
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
@@ -199,15 +200,23 @@ class StudyTable(SiteTable):
         return self.train, self.test
 
     @override
+    def describe(self, question: Message, limits: Disclosure) -> Answer:
+        if isinstance(question, AskedInputs):
+            return self.outline(question.inputs, limits)
+        if isinstance(question, AskedOutcomes):
+            return self.outcome_counts(question, limits)
+        return super().describe(question, limits)
+
     def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:
+        """Describe the values that the study computes from the columns."""
         outline = site_outline(
             self.frames, inputs, limits, self.settings, is_partition=self.config.partition is not None
         )
         self.gate.admit_figures(self.frame, figures_of(outline))
         return outline
 
-    @override
     def outcome_counts(self, question: AskedOutcomes, limits: Disclosure) -> OutcomeCounts:
+        """Count the rows that lack an outcome, and flag the outcomes that the table has."""
         self.gate.admit_figures(self.frame, [("outcomes", sent.outcome_comparison)])
         return outcome_counts(self.frames, question, limits.min_cell, is_partition=self.config.partition is not None)
 

@@ -21,6 +21,7 @@ from fedjob_client._training.simulation import run_rounds
 from fedjob_client.errors import ClientError, DataError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import Trainer
+from fedjob_protocol._messages.group_data import copied
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
@@ -35,7 +36,6 @@ from fedjob_workloads._tables.newton.strategy import Newton
 from fedjob_workloads._tables.site.trainer import TableTrainer, table_of
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of
-from fedjob_workloads._tables.survey.warnings import copied
 
 MAX_STEPS: Final = 40
 

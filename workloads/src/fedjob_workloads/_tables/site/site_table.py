@@ -5,7 +5,7 @@ Its `Design` holds the settings in which all sites must agree, such as the label
 another way subclasses it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
@@ -24,9 +24,7 @@ from fedjob_protocol._policy.output import OutputGate
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
-from fedjob_workloads._studies.schemas.inputs import StudyInput
-from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts
-from fedjob_workloads._studies.schemas.outline import SiteOutline
+from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Table
@@ -166,13 +164,9 @@ class SiteTable:
         for rows in parts:
             refuse_other_labels(rows, design.classes, problem)
 
-    def outline(self, inputs: Sequence[StudyInput], limits: Disclosure) -> SiteOutline:  # noqa: ARG002 - it refuses
-        """Describe the values that the job computes from the columns. A plain table has none, and refuses."""
-        raise RefusedError("only a study with a formula has inputs to compare")
-
-    def outcome_counts(self, question: AskedOutcomes, limits: Disclosure) -> OutcomeCounts:  # noqa: ARG002 - it refuses
-        """Count the rows that lack an outcome. A plain table refuses."""
-        raise RefusedError("only a study with a formula has outcomes to compare")
+    def describe(self, question: Message, limits: Disclosure) -> Answer:  # noqa: ARG002 - it refuses
+        """Answer the question of a workload's statistic. A plain table refuses."""
+        raise RefusedError("only a study with a formula has inputs and outcomes to compare")
 
     def _checked_settings(self, settings: TableParameters) -> TableParameters:
         """Return the settings that apply; raise `SettingsError` if they do not fit the job."""

@@ -38,6 +38,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Outcome, Question, SiteSummary
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Device, Role
+from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.reading.reader import load_libraries
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.declared import blank_summary, manifest_summary, summary_figures
@@ -238,6 +239,10 @@ class TableTrainer(SurveyedTrainer):
         if source.is_own_client and not self.config.privacy:
             return with_rare_counts(summary, self.site, question)
         return summary
+
+    @override
+    def describe(self, question: Message) -> Answer:
+        return self.site.describe(question, self.limits)
 
     @override
     def figures(self) -> tuple[SiteSummary, dict[str, int]]:

@@ -14,13 +14,12 @@ from pydantic import Field
 from typing_extensions import override
 
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Inquiry, StatisticSite, SurveyCheck
+from fedjob_protocol._statistics.interface import EXAMPLES, SCHEMA, Findings, Inquiry, StatisticSite, SurveyCheck
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import MAX_COLUMNS, Basis, ColumnSummary, Question, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.survey.flags import flag_layout, flagged, pooled_columns, site_flags
-from fedjob_workloads._tables.survey.mismatches import Findings
 from fedjob_workloads._tables.survey.rules import PooledColumn
 from fedjob_workloads._tables.survey.statistic import shared_schema
 from fedjob_workloads._tables.survey.totals import total_summary

@@ -8,7 +8,6 @@ A summary omits rare values; they are *unknown* if no other site names them.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from statistics import median
 from typing import Final
 
@@ -16,6 +15,7 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
+from fedjob_protocol._statistics.interface import Findings
 from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import (
@@ -47,15 +47,6 @@ _SETTINGS: Final = {
     "outcome": "the kind of label",
     "roles": "label, time or event",
 }
-
-
-@dataclass(slots=True)
-class Findings:
-    """Messages by their severity. Only errors fail the job."""
-
-    errors: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
 
 
 def compare(sites: Sequence[SurveyedSite], model: str | None) -> Findings:

@@ -14,15 +14,21 @@ from typing_extensions import override
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._records.provenance import Provenance, SurveyedProvenance
-from fedjob_protocol._statistics.interface import BLINDED, EXAMPLES, SCHEMA, Inquiry, Statistic, StatisticSite
-from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite, TableSurvey
+from fedjob_protocol._statistics.interface import (
+    BLINDED,
+    EXAMPLES,
+    SCHEMA,
+    Inquiry,
+    PooledSurvey,
+    Statistic,
+    StatisticSite,
+)
+from fedjob_protocol._tables.summary import Question, SiteSummary, SurveyedSite
 from fedjob_protocol.algorithms import AlgorithmError, Channel, DisclosureError, Each, Sum, Totals, Traits
 from fedjob_workloads._tables.survey.mismatches import other_designs
 from fedjob_workloads._tables.survey.pooling import next_question, pool
 from fedjob_workloads._tables.survey.totals import figure_names, pool_totals, survey_layout, without_figures
 
-PooledSurvey: TypeAlias = tuple[TableSurvey, Preparation | None]
 SurveyState: TypeAlias = Inquiry[Question, PooledSurvey]
 
 

@@ -113,12 +113,6 @@ def repeated(sites: str, names: Sequence[str], design: Design) -> str:
     return f"{sites}: {problem}; {remedy}"
 
 
-def copied(first: str, second: str) -> str:
-    """Describe two clients whose files are equal."""
-    remedy = "give each client its own data, or name them only in spec.data, with partition: {scheme: IID}"
-    return f"{first} and {second} have identical data, so the job would count those rows several times; {remedy}"
-
-
 def without_group(sites: str, others: str) -> str:
     """Describe sites that count rows, beside others that count patients with several rows."""
     problem = f"each row counts as another patient, although patients have several rows at {others}"

@@ -8,11 +8,13 @@ what the manifest shows: the policy of an external site may make any data a tabl
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from typing_extensions import override
+
 from fedjob_operator._api.problems import Problem, comparable_name, show
 from fedjob_operator._api.resolve import built_in_model, evaluation_modes, reads_table, traits
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode
-from fedjob_operator._api.workload import rules_of
+from fedjob_operator._api.workload import WorkloadRules, rules_of
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit, differential
 from fedjob_protocol._tables.summary import TABLE, Outcome
@@ -22,11 +24,17 @@ _COLUMNS: Final = "spec.privacy.columns"
 _NOT_TOLD: Final = "missing; with secure aggregation or differential privacy no site tells"
 
 
-def private_table_problems(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
-    """Yield the problems of the listed columns, and of each group's data parameters."""
-    yield from _column_problems(privacy)
-    yield from _missing_or_needless_columns(spec, privacy)
-    yield from dict.fromkeys(_group_problems(spec, privacy))  # groups that share spec.data have the same problems
+class TableRules(WorkloadRules):
+    """The part ``rules`` of tables."""
+
+    @override
+    def privacy_problems(self, spec: FederatedJobSpec, privacy: Privacy, /) -> Iterator[Problem]:
+        yield from _column_problems(privacy)
+        yield from _missing_or_needless_columns(spec, privacy)
+        yield from dict.fromkeys(_group_problems(spec, privacy))  # groups that share spec.data have the same problems
+
+
+RULES: Final = TableRules()
 
 
 def _column_problems(privacy: Privacy) -> Iterator[Problem]:
