@@ -728,6 +728,9 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "export": "fedjob_workloads._studies.export:EXPORT",
     },
     "tables": {
+        "rules": "fedjob_workloads._tables.rules:RULES",
+        "status": "fedjob_workloads._tables.status:STATUS",
+        "statistics": "fedjob_workloads._tables.statistics:STATISTICS",
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
         "files": "fedjob_workloads._tables.files:FILES",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",
