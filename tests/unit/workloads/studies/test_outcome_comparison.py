@@ -55,10 +55,7 @@ def warnings_of(folder, tables, *, is_masked=False, limits=OWN_CLIENT, **setting
     study = Study(**settings)
     names = {index: f"s{index}" for index in range(len(tables))}
     trainers = table_trainers(study, dict(zip(names.values(), tables, strict=True)), "none", {}, limits, folder)
-    sites = [
-        SimpleNamespace(outcome_counts=partial(each.site.outcome_counts, limits=each.limits), has_noise=False)
-        for each in trainers.values()
-    ]
+    sites = [SimpleNamespace(describe=each.describe, has_noise=False) for each in trainers.values()]
     check = OutcomeComparison(study=study, site_names=names)
     question = AskedOutcomes.model_validate_json(check.question_after(*survey_here(trainers)).model_dump_json())
     return result_of(check, Inquiry(question=question, is_masked=is_masked), sites).warnings
