@@ -15,6 +15,7 @@ from fedjob_agent._member.auditor import Auditor
 from fedjob_agent._member.joined import JoinedJob
 from fedjob_agent._policy.listed import check_listed
 from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.workload import installed_data_part
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.outgoing import Outgoing, Proof, TaskKind
@@ -36,10 +37,8 @@ from fedjob_protocol._messages.client_api import Dismissal, ModelOrigin
 from fedjob_protocol._messages.registration import MemberAnswer, MemberRequest
 from fedjob_protocol._policy.workload import policy_of
 from fedjob_protocol._runtime.concurrency import cancel_all
-from fedjob_protocol._tables.summary import SURVEYED
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
-from fedjob_workloads._tables.reading.reader import load_libraries
 
 _log = logging.getLogger(__name__)
 
@@ -104,8 +103,7 @@ class MemberService(Service):
         async with self._job_lock:
             if self.loaded is not None and self.loaded.config == config:
                 return
-            if config.data.name in {"csv", *SURVEYED}:
-                load_libraries()  # pyarrow: a first import in the thread below could crash the process
+            installed_data_part(config.data.name).load_libraries()
             loaded = await self._loaded_job(config)
             await self._end_job()
             self._begin(loaded, asked, party)

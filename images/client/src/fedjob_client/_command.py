@@ -33,15 +33,12 @@ from fedjob_protocol._codes.routes import CLIENT_PORT
 from fedjob_protocol._http.server import open_ports
 from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.agent import AGENT_COMMANDS, NO_AGENT, has_agent
-from fedjob_protocol._runtime.environment import UNREAD_DRAFT_VARIABLE
 from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.options import Port, program
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol._runtime.user import keep_files_private
 from fedjob_protocol.config import CONFIG_VARIABLE, NEW_LEDGER_VARIABLE, ClientConfig
-from fedjob_workloads._tables.site.without_pandas import hide_pandas
 
 _log = logging.getLogger(__name__)
 
@@ -49,9 +46,6 @@ EPILOGUE = """Without a job (environment variable FEDJOB_CONFIG) the client serv
 synthetic data; GET /docs shows the API. Callers of /v1 have to send the token in FEDJOB_TOKEN. The client sends
 FEDJOB_AGGREGATOR_TOKEN to the job's aggregator, and FEDJOB_REGISTRATION_TOKEN when it registers with a server.
 HTTPS_PROXY and NO_PROXY apply to --server-url."""
-
-LOGGER_OF_STATISTICS = "fedjob_workloads._tables.site.trainer"
-"""The logger that tells missing values and rare values of a client's data."""
 
 main = program("fedjob-client", epilogue=EPILOGUE)
 
@@ -125,6 +119,7 @@ def run(settings: Settings) -> NoReturn:
     # Imported here, because they import NumPy, which then reads its number of threads.
     with collector_paused():
         from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
+        from fedjob_client._lifecycle.workload import installed_data_part  # noqa: PLC0415
         from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
         from fedjob_client._program.loading import prepare_server  # noqa: PLC0415
         from fedjob_client._program.pulse import Pulse  # noqa: PLC0415
@@ -132,7 +127,6 @@ def run(settings: Settings) -> NoReturn:
         from fedjob_client._program.service import load_job  # noqa: PLC0415
         from fedjob_client._tasks.training import admit  # noqa: PLC0415
         from fedjob_client.app import create_app  # noqa: PLC0415
-        from fedjob_workloads._tables.checks.proposals import refuse_unread_draft  # noqa: PLC0415
 
     try:
         loaded = None
@@ -141,8 +135,7 @@ def run(settings: Settings) -> NoReturn:
         else:
             set_identity(os.environ, settings.config)
             config = enter_workspace(with_code(settings.config, os.environ))
-            _silence_statistics(config)
-            hide_pandas(config)
+            installed_data_part(config.data.name).begin_process(config)
             loaded = LoadedHost(config, settings) if config.hosts else load_job(config, settings)
             check_job = partial(admit, may_create_ledger=os.environ.get(NEW_LEDGER_VARIABLE) == "1")
             if not isinstance(loaded, LoadedHost):
@@ -150,22 +143,11 @@ def run(settings: Settings) -> NoReturn:
                 prepare_server(loaded)
             elif config.training or (config.privacy and config.privacy.differential):
                 loaded.clients.call(config.index, check_job)  # the host's first client stands for all
-            if UNREAD_DRAFT_VARIABLE in os.environ:
-                if isinstance(loaded, LoadedHost):
-                    loaded.clients.call(config.index, lambda first: refuse_unread_draft(first.trainer))
-                else:
-                    refuse_unread_draft(loaded.trainer)
     except ClientError as error:
         if raised := raised_by_user(error):
             _log.info("traceback of the error:", exc_info=raised)
         die(_for_status(with_dockerfile(error, settings.config), settings.config), EXIT_FATAL)
     serve(create_app(settings, loaded, recorder, pulse=Pulse(settings)), settings, listening)
-
-
-def _silence_statistics(config: ClientConfig) -> None:
-    """Keep exact figures out of a pod's log, which the job's owner reads, if noise is meant to hide the rows."""
-    if differential(config.privacy, PrivacyUnit.RECORD):
-        logging.getLogger(LOGGER_OF_STATISTICS).setLevel(logging.ERROR)
 
 
 def _for_status(error: ClientError, config: ClientConfig | None) -> ClientError:

@@ -1,6 +1,7 @@
 """The consent screen, the check and the audit log list the same figures, and a private job's log has none."""
 
 import logging
+import sys
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,6 @@ import pytest
 from fedjob_agent._approval.description import _sent
 from fedjob_agent._checks.member import disclosures
 from fedjob_agent._member.auditor import Auditor
-from fedjob_client._command import LOGGER_OF_STATISTICS, _silence_statistics
 from fedjob_client._policy.admission import permitted
 from fedjob_client._program.service import load_job
 from fedjob_client.settings import Settings
@@ -19,6 +19,8 @@ from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.checks.rehearsal import rehearse
+from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.trainer import TRAINER
 from tests.unit.client.policy.strict_member import Member, patients, study
 from tests.unit.client.policy.test_site import wanted
 
@@ -103,19 +105,20 @@ def test_the_manual_quotes_the_real_list(tmp_path, page):
     assert "\n".join([*consent_lines(job, member.site), "```"]) in quoted
 
 
-def test_record_privacy_silences_the_logs_that_tell_of_the_rows(tmp_path, caplog):
+def test_record_privacy_silences_the_logs_that_tell_of_the_rows(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr("sys.meta_path", [*sys.meta_path])  # the process would hide pandas for good
     rows = patients()
     weights = (rows["weight"] * 1000).astype(str)
     weights[:20] = "NA"
     Member(tmp_path, {"weight": weights, "ill": rows["ill"]})
     data = {"name": "table", "path": str(tmp_path / "rows.csv"), "parameters": {"label": "ill"}}
     job = wanted(model={"name": "logistic"}, data=data, device="CPU")
-    for name in ("", LOGGER_OF_STATISTICS):  # the fixture restores these levels
+    for name in ("", TableTrainer.__module__):  # the fixture restores these levels
         caplog.set_level(logging.INFO, name)
 
     def logged_after(config):
         caplog.clear()
-        _silence_statistics(config)
+        TRAINER.begin_process(config)
         rehearse(load_job(job, Settings()).trainer)
         return caplog.messages
 

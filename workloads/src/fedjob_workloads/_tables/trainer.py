@@ -1,6 +1,8 @@
 """Tell a client how to read a table, images or texts."""
 
-# ruff: noqa: PLC0415 - a job needs nothing of `checks`
+# ruff: noqa: PLC0415 - a job needs few of the `checks`
+import logging
+import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -14,16 +16,32 @@ from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.errors import RefusedError
 from fedjob_client.trainer import Array, ClientContext, Trainer
 from fedjob_protocol._messages.client_api import SurveyRequest
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
+from fedjob_protocol._runtime.environment import UNREAD_DRAFT_VARIABLE
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, TEXTS, TableSurvey
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Role
+from fedjob_workloads._tables.checks.proposals import refuse_unread_draft
+from fedjob_workloads._tables.reading.reader import load_libraries
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
 from fedjob_workloads._tables.site.trainer import TableTrainer
+from fedjob_workloads._tables.site.without_pandas import hide_pandas
 
 
 class DataSetsPart(WorkloadTrainer):
     """The part ``trainer`` of the data sets ``table``, ``images`` and ``texts``."""
+
+    @override
+    def begin_process(self, config: ClientConfig) -> None:
+        hide_pandas(config)
+        # The job's owner reads this log. It tells missing and rare values, which the noise is meant to hide.
+        if differential(config.privacy, PrivacyUnit.RECORD):
+            logging.getLogger(TableTrainer.__module__).setLevel(logging.ERROR)
+
+    @override
+    def load_libraries(self) -> None:
+        load_libraries()
 
     @override
     def surveyed_trainer(
@@ -40,11 +58,15 @@ class DataSetsPart(WorkloadTrainer):
             raise RefusedError(
                 f"statistics: {what} needs a data check; allow it with `statistics: {{}}` in the site's policy"
             )
-        if not has_examples:
-            return TableTrainer(config, context, make, context.disclosure)
-        trainer = ExampleTrainer(config, context, make, context.disclosure)
-        if config.role is Role.TRAINER:
-            provenance.watch(trainer.site.files)
+        if has_examples:
+            examples = ExampleTrainer(config, context, make, context.disclosure)
+            if config.role is Role.TRAINER:
+                provenance.watch(examples.site.files)
+            trainer: TableTrainer = examples
+        else:
+            trainer = TableTrainer(config, context, make, context.disclosure)
+        if UNREAD_DRAFT_VARIABLE in os.environ:
+            refuse_unread_draft(trainer.site)
         return trainer
 
     @override

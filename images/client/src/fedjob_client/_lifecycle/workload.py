@@ -16,7 +16,7 @@ from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Array, ClientContext, Trainer, TrainerFactory
 from fedjob_protocol._messages.client_api import SurveyRequest
-from fedjob_protocol._registry.workloads import part_of_data, part_of_job
+from fedjob_protocol._registry.workloads import MissingWorkloadError, part_of_data, part_of_job
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm
@@ -29,6 +29,12 @@ class WorkloadTrainer:
     def factory(self, config: ClientConfig) -> TrainerFactory:
         """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
         return BuiltinTrainer.from_context
+
+    def begin_process(self, config: ClientConfig) -> None:
+        """Set up a process that will serve only this job, in a pod or a local run."""
+
+    def load_libraries(self) -> None:
+        """Import, on the main thread, what must not be imported first by the thread that loads a member's job."""
 
     def surveyed_trainer(
         self,
@@ -70,3 +76,11 @@ def built_in_factory(config: ClientConfig) -> TrainerFactory:
 def data_part(data_set: str) -> WorkloadTrainer:
     """Return the part of the workload that reads a data set."""
     return part_of_data("trainer", WorkloadTrainer, data_set)
+
+
+def installed_data_part(data_set: str) -> WorkloadTrainer:
+    """Return the same, or else the defaults: a custom trainer may read its own files under any name."""
+    try:
+        return data_part(data_set)
+    except MissingWorkloadError:
+        return WorkloadTrainer()

@@ -5,11 +5,9 @@ which marks test rows, and which are personal. A guess is proposed only if the j
 """
 
 from fedjob_client.errors import DataError
-from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.site.personal_columns import personal_columns
 from fedjob_workloads._tables.site.site_table import SiteTable
-from fedjob_workloads._tables.site.trainer import table_of
 
 
 def proposed_roles(site: SiteTable) -> dict[str, str]:
@@ -38,10 +36,9 @@ def proposed_ignore(site: SiteTable) -> dict[str, str]:
     return {key: content for key, content in personal_columns(site).items() if key not in named}
 
 
-def refuse_unread_draft(trainer: Trainer) -> None:
-    """Raise `DataError` if a draft that had read this trainer's table would have set more parameters."""
-    table = table_of(trainer)
-    if table is not None and (proposed_roles(table.site) or proposed_ignore(table.site)):
+def refuse_unread_draft(site: SiteTable) -> None:
+    """Raise `DataError` if a draft that had read this table would have set more parameters."""
+    if proposed_roles(site) or proposed_ignore(site):
         raise DataError("the table needs further parameters, so the manifest has to be drafted from it")
 
 
