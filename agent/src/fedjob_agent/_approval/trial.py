@@ -22,7 +22,7 @@ from fedjob_client.settings import prepare_environment
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS
 
 _FORMAT_NOTE: Final = re.compile(
-    r"(?P<note>.*) \((?P<key>data\.parameters\.(?:header|subheader|footer|delimiter|encoding|decimal))\)"
+    r"(?P<note>.*) \((?P<key>data\.parameters\.(?:header|subheader|footer|delimiter|decimal))\)"
 )
 
 

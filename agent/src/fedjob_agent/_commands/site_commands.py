@@ -174,7 +174,13 @@ def forget(
 
 
 def predict(
-    job: str, file: Path, /, *, alone: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()
+    job: str,
+    file: Path,
+    /,
+    *,
+    encoding: Annotated[str | None, _NOT_FROM_ENV] = None,
+    alone: Annotated[bool, _NOT_FROM_ENV] = False,
+    where: FolderOptions = FolderOptions(),
 ) -> None:
     """Apply the model of a complete job to new data, and print CSV. Nothing is sent.
 
@@ -182,14 +188,15 @@ def predict(
         job: Name of the job, or the first characters of its id.
         file: Data with this site's column names, units and codes, which are converted as the policy says. The outcome
             column is not needed.
+        encoding: Encoding of a text file that is not in UTF-8, such as cp1252.
         alone: Use the model that this site has trained alone.
         where: The site's folder.
     """
-    from fedjob_agent._models.prediction import predictions
+    from fedjob_agent._models.prediction import in_utf8, predictions
     from fedjob_protocol._storage.prediction_table import write_csv
 
-    with _reporting():
-        rows, notes = predictions(where.open(), job, file, is_alone=alone)
+    with _reporting(), in_utf8(file, encoding) as readable:
+        rows, notes = predictions(where.open(), job, readable, is_alone=alone)
     sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
     write_csv(rows, sys.stdout)
 

@@ -60,6 +60,8 @@ class DraftOptions:
 
     data: Annotated[tuple[str, ...], Parameter(metavar="NAME=PATH", show_default=False)] = ()
     """Dataset to offer; repeatable."""
+    encoding: Annotated[str | None, Parameter(metavar="NAME")] = None
+    """Encoding of the text files in --data, such as cp1252. [default: UTF-8]"""
     base: Annotated[tuple[str, ...], Parameter(metavar="NAME[@REVISION][=FOLDER]", show_default=False)] = ()
     """Pretrained model that jobs may fine-tune. If you give a folder, the model is read from there and never
     downloaded. Can be repeated."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_agent._dialog.options import DraftOptions, named_path
-from fedjob_agent._offer.changes import absolute, changed, read_change
+from fedjob_agent._offer.changes import absolute, changed, encoding_settings, read_change
 from fedjob_agent._offer.workload import Draft, offer_part
 from fedjob_agent._offer.yaml_text import flow, is_offer
 from fedjob_agent._policy.policy_file import edited_policy, parse_policy
@@ -35,7 +35,7 @@ def drafted(options: DraftOptions, federation: str, file: Path) -> Draft:
         approval=ApprovalMode(options.approval or ApprovalMode.ASK),
         secure=not options.without_secure_aggregation,
         code=options.code == "Ask",
-        settings=[*_bases_setting(options), *options.settings],
+        settings=[*_bases_setting(options), *encoding_settings(data, options.encoding), *options.settings],
     )
 
 
@@ -65,6 +65,8 @@ def _conflicting_options(options: DraftOptions, policy: SitePolicy) -> Iterator[
     for name, path in map(named_path, options.data):
         if name not in policy.data or policy.data[name].path not in (path, str(Path(path).resolve())):
             yield f"--data {name}={path}"
+        elif options.encoding not in (None, (policy.data[name].model_extra or {}).get("encoding")):
+            yield f"--encoding {options.encoding}"
     folder_by_base = {base.stated: base.folder for base in policy.bases}
     for text in options.base:
         name, _, folder = text.partition("=")

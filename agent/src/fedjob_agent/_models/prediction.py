@@ -6,6 +6,8 @@ workload then reads the inputs, by the rules of the site's policy. Nothing is se
 
 import json
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,9 +15,10 @@ from fedjob_agent._models.received import Received, ended_job
 from fedjob_agent._models.workload import Predictions, ReceivedModel, file_content, predict_of
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import DataError, SettingsError
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._storage.text import EncodingError, decode_text
 from fedjob_protocol.config import ClientConfig
 
 _EXPORTED_FILE: Final = "the file of `fedjob-client export`"
@@ -43,6 +46,22 @@ def predictions(folder: AgentFolder, job: str, file: Path, *, is_alone: bool = F
         _, blocks = received.own_model(is_alone=is_alone)
         write_durably(model_file, blocks)
         return _predictions(received, model_file, folder.policy(), file)
+
+
+@contextmanager
+def in_utf8(file: Path, encoding: str | None) -> Iterator[Path]:
+    """Yield a file, or with an ``encoding`` its copy in UTF-8; raise `DataError`."""
+    if encoding is None:
+        yield file
+        return
+    try:
+        text = decode_text(file_content(file), encoding)
+    except EncodingError as error:
+        raise DataError(f"{file}: {error}") from None
+    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+        copy = Path(scratch, file.name)
+        copy.write_bytes(text.encode("utf-8-sig"))  # the mark overrides the policy's encoding
+        yield copy
 
 
 def _predictions(received: Received, model_file: Path, policy: SitePolicy, file: Path) -> Predictions:

@@ -6,7 +6,7 @@ document; the caller checks that the result is a valid policy.
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from os.path import expanduser
 from pathlib import Path
@@ -50,6 +50,15 @@ def in_policy_terms(message: str, name: str) -> str:
     """Return a message of the reader with the keys of a policy instead of those of a manifest."""
     prefix = f"{dotted_key('data', name)}."
     return message.replace("spec.data.parameters.", "data.parameters.").replace("data.parameters.", prefix)
+
+
+def encoding_settings(names: Collection[str], encoding: str | None) -> list[str]:
+    """Return ``--encoding`` in the form of ``--set``, for the data sets of ``--data``; raise `SettingsError`."""
+    if encoding is None:
+        return []
+    if not names:
+        raise SettingsError("--encoding needs --data; for a file that is offered already, set data.NAME.encoding")
+    return [f"{dotted_key('data', name, 'encoding')}={json.dumps(encoding)}" for name in names]
 
 
 def read_change(text: str) -> Change:

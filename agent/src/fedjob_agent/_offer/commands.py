@@ -30,6 +30,7 @@ def add_commands(app: App) -> None:
 def offer(
     *,
     data: Annotated[_Repeated, Parameter(metavar="NAME=PATH")] = (),
+    encoding: Annotated[str | None, Parameter(metavar="NAME", allow_config=False)] = None,
     settings: Annotated[_Repeated, Parameter(name="--set", metavar="KEY=VALUE")] = (),
     yes: Annotated[bool, Parameter(allow_config=False)] = False,
     output: Annotated[Literal["text", "json"], Parameter(name=["--output", "-o"], allow_config=False)] = "text",
@@ -39,11 +40,13 @@ def offer(
 
     Args:
         data: Add this file to the policy, after your consent; repeatable.
+        encoding: With --data: encoding of text files that are not in UTF-8, such as cp1252.
         settings: With --data: change the policy before the file is read; repeatable.
         yes: Give consent without being asked.
         output: With json, print the message that the hub gets.
         where: The site's folder.
     """
+    from fedjob_agent._offer.changes import encoding_settings
     from fedjob_agent._offer.editing import PolicyEditor
     from fedjob_agent._offer.workload import consent_lines, offer_part
 
@@ -53,9 +56,11 @@ def offer(
             raise SettingsError(f"--set needs --data; to change the policy, run `{folder.command('set KEY=VALUE')}`")
         if data and output == "json":
             raise SettingsError("--data asks for your consent in words; leave out --output")
+        paths = _named_paths(data)
+        settings = (*encoding_settings(paths, encoding), *settings)
         if data:
             editor = PolicyEditor(folder)
-            draft = editor.draft(_named_paths(data), settings)
+            draft = editor.draft(paths, settings)
             say(*draft.consent)  # the lines that describe what would be offered
             require_consent("Offer this?", "--yes", is_given=yes)
             as_typed = [*(f"--data {option}" for option in data), *settings]  # for the audit log

@@ -1,11 +1,13 @@
-"""Let a masked run of a release up to 0.5 repeat its open round, if this release asks for other sums in it.
+"""Continue a run of a release up to 0.5: name the encodings of its tables, and let it repeat an open masked round.
 
-A seal allows only the same inputs again. It protects sites from the server, so it can be lifted if the run's folder has
-every party's key and input anyway. A run with other sites is held, as a job on a cluster is.
+The round is repeated if this release asks for other sums in it, since a seal allows only the same inputs again. A seal
+protects sites from the server, so it can be lifted if the run's folder has every party's key and input anyway. A run
+with other sites is held, as a job on a cluster is.
 """
 
 from fedjob._errors import ResultError
 from fedjob._local.folder import RunFolder
+from fedjob._results.former_encodings import job_with_encodings
 from fedjob_operator._adapters.local import JobFile
 from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import algorithm_name, built_in_parameter, is_secure
@@ -29,8 +31,11 @@ def check_movable(folder: RunFolder, job: FederatedJob) -> None:
 
 
 def migrate(folder: RunFolder) -> None:
-    """Make the run's own parties compute the inputs of such a round anew."""
-    job = folder.load()
+    """Store the encodings, and make the run's own parties compute the inputs of such a round anew."""
+    stored = folder.load()
+    job = job_with_encodings(stored)
+    if job != stored:
+        job = JobFile(folder.job_file).create(job)
     if has_external(job) or _changed_round(folder, job) is None:
         return
     for name in ("seals", "update"):

@@ -13,6 +13,7 @@ from typing import Final
 from fedjob._errors import UsageError, file_errors
 from fedjob_protocol._messages.registration import OWNER_TOKEN_VARIABLE
 from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._storage.text import decode_text
 
 OWNER_TOKEN_FILE: Final = "owner-token"  # noqa: S105 - the file's name
 
@@ -33,7 +34,7 @@ def owner_token(folder: Path, tokens_of_clients: Collection[str]) -> tuple[str, 
         with file_errors(file):
             if not file.exists():
                 write_durably(file, [secrets.token_hex(16).encode() + b"\n"])
-            token = file.read_text(encoding="utf-8-sig", errors="replace").strip()
+            token = decode_text(file.read_bytes(), is_strict=False).strip()
     if not (token and token.isascii() and token.isprintable()):
         raise UsageError(f"{source} must have one line of ASCII; remove it to get a new token")
     if token in tokens_of_clients:

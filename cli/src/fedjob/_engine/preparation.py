@@ -14,6 +14,8 @@ from fedjob._local.code import CODE_FOLDER_ANNOTATION, MODULES_FOLDER
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
 from fedjob._local.resumable import check_resumable
 from fedjob._observer import observer
+from fedjob._results.former_encodings import job_with_encodings, spec_with_encodings
+from fedjob._results.models import manifest_folder
 from fedjob_operator._adapters.local import JobFile
 from fedjob_operator._api.migration import as_begun
 from fedjob_operator._api.problems import Problem
@@ -69,11 +71,12 @@ def created(wanted: FederatedJob, folder: RunFolder, home: Path, code: Path | No
 
 
 def with_begun_values(wanted: FederatedJob, folder: RunFolder) -> FederatedJob:
-    """Return the manifest of a resumed run with the defaults of the release that began it."""
+    """Return the manifest of a resumed run with the defaults and the guessed encodings of the release that began it."""
     stored = folder.load()
     if stored.status.accepted_by:
         return wanted
-    return wanted.model_copy(update={"spec": as_begun(wanted.spec, stored.spec)})
+    spec = as_begun(wanted.spec, stored.spec)
+    return wanted.model_copy(update={"spec": spec_with_encodings(spec, manifest_folder(stored))})
 
 
 def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
@@ -83,7 +86,7 @@ def check_resumed(wanted: FederatedJob, folder: RunFolder) -> None:
         ManifestError: If the manifest changes what has to stay the same.
         FedjobError: If the folder cannot be read.
     """
-    job = folder.load()
+    job = job_with_encodings(folder.load())
     status = job.status
     is_repacked = _changes_packing(wanted, job)
     # The packing may change, since each client's state has its own folder. So it is left out of the comparison.

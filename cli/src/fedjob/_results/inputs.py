@@ -22,6 +22,7 @@ from fedjob._local.locations import Location, remote
 from fedjob._local.processes import run_module
 from fedjob._observer import option
 from fedjob_protocol._codes.routes import MAX_TABLE_BYTES, PREDICT_PATH
+from fedjob_protocol._storage.text import EncodingError, decode_text
 
 MAX_INPUT_BYTES: Final = 64 << 20
 PICTURE_ENDINGS: Final = frozenset(
@@ -44,6 +45,8 @@ class Inputs:
     texts: tuple[str, ...] = ()
     id_column: str | None = None
     """Column of a table whose cells identify the predictions."""
+    encoding: str | None = None
+    """The encoding of `inputs`, if that is a text file."""
 
     @property
     def are_samples(self) -> bool:
@@ -66,7 +69,7 @@ class Inputs:
             return {"files": {str(path): read_input(path) for path in picture_files(self.images)}}
         if self.inputs is None:
             return {"body": {"samples": self.samples}}
-        raw = read_input(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES)
+        raw = read_input(self.inputs, MAX_TABLE_BYTES if takes_files else MAX_INPUT_BYTES, self.encoding)
         if takes_files and _parser(self.inputs, raw) is _parse_table:
             return {"files": {Path(self.inputs).name: raw}}
         return {"body": {"inputs": _rows(self.inputs, raw)}}
@@ -85,7 +88,7 @@ class Inputs:
 def _parser(path: Location, raw: bytes) -> Callable[[Location, bytes], list[Any]]:
     """Choose the parser by the file's ending, or else by its first character."""
     by_suffix = {".npz": _parse_npz, ".json": _parse_json, ".csv": _parse_table, ".tsv": _parse_table}
-    start = raw[:1024].decode(json.detect_encoding(raw), errors="ignore").lstrip()
+    start = decode_text(raw[:1024], is_strict=False).lstrip()
     by_content = _parse_json if start[:1] in ("", "[", "{") else _parse_table
     return by_suffix.get(Path(path).suffix.lower(), by_content)
 
@@ -126,8 +129,11 @@ def _images_below(folder: Path, ancestors: set[Path]) -> Iterator[Path]:
             yield from _images_below(path, {*ancestors, real})
 
 
-def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
-    """Return the content of a file, an object, or standard input; raise `FedjobError` beyond ``most`` bytes."""
+def read_input(path: Location, most: int = MAX_INPUT_BYTES, encoding: str | None = None) -> bytes:
+    """Return the content of a file, an object, or standard input; raise `FedjobError` beyond ``most`` bytes.
+
+    With an ``encoding``, it is a text, and is converted to UTF-8.
+    """
     if isinstance(path, str):
         raw = _read_object(path, most)
     else:
@@ -136,7 +142,10 @@ def read_input(path: Location, most: int = MAX_INPUT_BYTES) -> bytes:
             raw = file.read(most + 1)
     if len(raw) > most:
         raise _unusable(path, f"has more than {most} bytes; divide it")
-    return raw
+    try:
+        return decode_text(raw, encoding).encode() if encoding else raw
+    except EncodingError as error:
+        raise _unusable(path, str(error)) from None
 
 
 def _read_object(url: str, most: int) -> bytes:
@@ -151,7 +160,7 @@ def _read_object(url: str, most: int) -> bytes:
 
 def _parse_json(path: Location, raw: bytes) -> list[Any]:
     try:
-        value = json.loads(raw)
+        value = json.loads(decode_text(raw))
     except ValueError as error:
         raise _unusable(path, f"is not valid JSON: {error}") from error
     if not isinstance(value, list):

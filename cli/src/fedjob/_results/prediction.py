@@ -23,6 +23,7 @@ from fedjob._local.folder import RunFolder
 from fedjob._local.http import call
 from fedjob._local.programs import start_predictor
 from fedjob._observer import observer, option
+from fedjob._results.former_encodings import job_with_encodings
 from fedjob._results.inputs import Inputs
 from fedjob._results.models import check_has_model, choose_round, manifest_folder
 from fedjob._results.own_model import identified
@@ -64,6 +65,8 @@ def prediction(
         raise UsageError(f"use {option('--model')} or {option('--checkpoint')}, not both")
     job = source.load()
     check_has_model(source, job)
+    if inputs.are_samples and not isinstance(source, ClusterJob):  # they come from the run's own files
+        job = job_with_encodings(job)
     if model is None:  # a client's own model may belong to another group
         _refuse_script(job.spec.client_groups[0].trainer)
     if inputs.id_column is not None:

@@ -65,14 +65,16 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
                 raise UsageError(f"{path}: there is no such file or folder")
         names = [printable(str(path)) for path in paths]
         return picture_requests(zip(names, map(read_input, paths), strict=True), FORM_BYTES), names
-    texts = _texts_in(job, file) if file else [*inputs.texts]
+    texts = _texts_in(job, file, inputs.encoding) if file else [*inputs.texts]
     return json_requests(texts, batch_size), texts
 
 
-def _texts_in(job: FederatedJob, path: Location) -> list[Any]:
+def _texts_in(job: FederatedJob, path: Location, encoding: str | None) -> list[Any]:
     """Let the client program read a file, as it reads those of the sites."""
-    raw = read_input(path, MAX_TABLE_BYTES)
+    raw = read_input(path, MAX_TABLE_BYTES, encoding)
     parameters = server_config(job, digest=sha256_of(b"")).data.parameters  # any digest will do for these
+    if encoding:  # the copy is in UTF-8, whatever the job's own files are in
+        parameters = {**parameters, "encoding": None}
     with suppress(ValueError):  # a JSON list needs no client program
         if raw.lstrip().startswith(b"[") and (listed := json.loads(raw)):
             return list(listed)

@@ -3,7 +3,6 @@
 It usually arrives by mail, so a changed encoding and added line breaks are tolerated.
 """
 
-import codecs
 import json
 import re
 from typing import Final, TypeVar
@@ -12,6 +11,7 @@ from pydantic import ValidationError
 
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.site_api import Invitation, ResearcherInvitation
+from fedjob_protocol._storage.text import EncodingError, decode_text
 
 MAX_INVITATION_BYTES: Final = 128 << 10
 _COMMANDS: Final = {"site": "fedjob-client join", "researcher": "fedjob federation login"}
@@ -24,6 +24,8 @@ def parse_invitation(kind: type[AnyInvitation], content: bytes, file: str) -> An
     """Return the invitation in a file's content; raise `ValueError`, which never quotes the secret."""
     try:
         document = json.loads(_text(content))
+    except EncodingError as error:
+        raise _damaged(file, error.problem) from None
     except (ValueError, RecursionError):
         raise _damaged(file, "it is not whole JSON" if content.strip() else "it is empty") from None
     fields = document if isinstance(document, dict) else {}
@@ -46,6 +48,4 @@ def _damaged(file: str, problem: str) -> ValueError:
 
 def _text(content: bytes) -> str:
     """Decode an invitation, and undo the line breaks and no-break spaces of a mail program. No value has them."""
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
-    return re.sub("[\r\n]", "", text).replace("\N{NO-BREAK SPACE}", " ")
+    return re.sub("[\r\n]", "", decode_text(content)).replace("\N{NO-BREAK SPACE}", " ")

@@ -248,7 +248,7 @@ class CsvParameters(Message):
     decimal: Literal[".", ","] | None = None
     """The decimal mark. By default, it is detected."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    """The file's encoding, unless it is UTF-8, UTF-16 or Windows-1252."""
+    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     """The sheet of a workbook. By default, it is the only visible one with content."""
     scale: float = Field(default=1.0, gt=0, le=1e9)
@@ -274,7 +274,7 @@ class FileFormat(Message):
     decimal: Literal[".", ","] | None = None
     """The decimal mark. By default, each column shows its own, or follows the others."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    """UTF-8, UTF-16 and Windows-1252 are detected. Name any other encoding, such as ``cp1250``."""
+    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     """The sheet of a workbook. By default, it is the only visible one with content."""
     missing_values: Cells | None = None

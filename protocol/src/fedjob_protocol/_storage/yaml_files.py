@@ -3,7 +3,6 @@
 This package does not require PyYAML, so each program that imports this module has to.
 """
 
-import codecs
 import json
 import math
 import re
@@ -16,6 +15,8 @@ import yaml
 from pydantic import JsonValue
 from typing_extensions import override
 from yaml.reader import ReaderError
+
+from fedjob_protocol._storage.text import EncodingError, decode_text
 
 MAX_BYTES: Final = 1_048_576
 """Size limit of a manifest; the API server accepts hardly more."""
@@ -106,22 +107,17 @@ def fail_at(where: Any, problem: str) -> NoReturn:
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a file; raise `YamlError` if it cannot be read, is too large or has an unknown encoding."""
+    """Return the text of a file; raise `YamlError` if it cannot be read, is too large or is no text."""
     try:
         with path.open("rb") as file:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
             raise YamlError(f"is larger than {MAX_BYTES} bytes")
-        is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell's > writes it
-        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+        return decode_text(content)
     except OSError as error:
         raise YamlError(f"cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
-        raise YamlError(f"line {line}: is not {'UTF-16' if is_utf16 else 'UTF-8'}") from None
-    if "\0" in text[:4]:  # UTF-32, or UTF-16 without its mark
-        raise YamlError("has an unknown encoding; save it as UTF-8")
-    return text
+    except EncodingError as error:
+        raise YamlError(str(error)) from None
 
 
 def read_manifest(path: Path) -> JsonValue:

@@ -5,7 +5,6 @@ they would choose another source than the administrator's index. An installer ne
 that `Required.line` writes anew.
 """
 
-import codecs
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from typing_extensions import override
 
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._storage.text import EncodingError, decode_text
 from fedjob_protocol._user_code.errors import CodeError, quoted
 from fedjob_protocol._user_code.sources import PATH_RULE, leaves_folder
 
@@ -78,9 +78,10 @@ def read_requirements(folder: Path, name: str) -> tuple[Required, ...]:
         raise _invalid(f"cannot read {name}: {error.strerror}; {remedy}") from None
     if len(content) > MAX_FILE_BYTES:
         raise _invalid(f"{name} has more than {MAX_FILE_BYTES >> 20} MiB; name a list of packages in pip's format")
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes it
-    # A comment may have any encoding. Elsewhere, a replaced character makes its line invalid.
-    return parse_requirements(content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace"), name)
+    try:
+        return parse_requirements(decode_text(content), name)
+    except EncodingError as error:
+        raise _invalid(f"{name}: {error}") from None
 
 
 def parse_requirements(text: str, name: str) -> tuple[Required, ...]:

@@ -48,10 +48,9 @@ def refused(tmp_path):
         ("5", "job.yaml: is 5, not a mapping with apiVersion, kind and spec"),
         (f"{GOOD}---\n{GOOD}", "job.yaml: has 2 documents; put each job into its own file"),
         ("a: 1\nb: [\n", "job.yaml: line 3: expected the node content, but found '<stream end>'"),
-        (b"a: 1\nb: \xff\n", "job.yaml: line 2: is not UTF-8"),
-        ("a: 1".encode("utf-16")[:-1], "job.yaml: line 1: is not UTF-16"),
-        ("a: 1\n".encode("utf-16-le"), "job.yaml: has an unknown encoding; save it as UTF-8"),
-        ("a: 1\n".encode("utf-32"), "job.yaml: has an unknown encoding; save it as UTF-8"),
+        (b"a: 1\nb: \xff\n", "job.yaml: line 2 is not in UTF-8; save the file as UTF-8"),
+        ("a: 1".encode("utf-16")[:-1], "job.yaml: line 1 is not in UTF-16; save the file as UTF-8"),
+        ("a: 1\n".encode("utf-16-le"), "job.yaml: line 1 is not in UTF-8; save the file as UTF-8"),
         (b"#" * (MAX_BYTES + 1), "job.yaml: is larger than 1048576 bytes"),
         ("{}", "apiVersion: missing\nkind: missing"),
         (

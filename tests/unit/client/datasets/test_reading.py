@@ -91,7 +91,7 @@ SAVED = {
     "gaps": CLEAN.replace("\n,", "\nN/A,").replace(",,", ",?,"),
     "letters": CLEAN.replace("yes", "Y").replace("no\n", "n\n"),
     "mixed answers": CLEAN.replace("yes", "1.0", 1).replace("no\n", "FALSCH\n"),
-    **{name: CLEAN.encode(name) for name in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252")},
+    **{name: CLEAN.encode(name) for name in ("utf-8-sig", "utf-16", "utf-32")},
     "workbook": workbook([["Ward list"], [], *([None, *row] for row in [NAMES, *ROWS])]),
     "workbook with typed text": workbook([NAMES, ["61", "5,25", "Süd", "ja"], [], *ROWS[1:]]),
     "parquet": parquet(dict(zip(NAMES, zip(*ROWS, strict=True), strict=True))),
@@ -101,6 +101,11 @@ SAVED = {
 @pytest.mark.parametrize("name", SAVED)
 def test_a_saved_file_has_the_content_of_the_clean_one(name):
     assert content_of(read(SAVED[name])) == CONTENT
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "cp1250", "utf-16-le", "utf-16-be"])
+def test_a_file_is_read_in_the_named_encoding(encoding):
+    assert content_of(read(CLEAN.encode(encoding), encoding=encoding)) == CONTENT
 
 
 def test_a_long_file_is_read_like_a_short_one():
@@ -119,8 +124,8 @@ def test_objects_have_the_content_of_a_file():
 
 
 def test_each_guess_is_noted_once_unless_it_is_overridden():
-    content = ("Ward list\n" + GERMAN.replace("\n;", "\n?;").replace(";;", ";?;")).encode("cp1252")
-    settings = {"encoding": "cp1252", "delimiter": ";", "header": 2, "missingValues": ["?"], "decimal": ","}
+    content = "Ward list\n" + GERMAN.replace("\n;", "\n?;").replace(";;", ";?;")
+    settings = {"delimiter": ";", "header": 2, "missingValues": ["?"], "decimal": ","}
     assert [note.split("data.parameters.")[1][:-1] for note in read(content).notes] == list(settings)
     assert read(content, **settings).notes == read(CLEAN).notes == ()
     assert content_of(read(content, **settings)) == CONTENT
@@ -246,6 +251,8 @@ REFUSED = {
     "line 4: 'Total' in column id .* totals": "id,b\nK1,2\nK2,3\nTotal,5\n",
     "line 302 opens a quote": "a,b\n" + "1,x\n" * 300 + '2,"x\n3,y\n',
     "the header in line 1 has the name 'AGE' twice, in columns 1 and 3": "age,b,AGE \n1,2,3\n",
+    "line 2 is not in UTF-8; .* `encoding: cp1252`": "a,b\n1,Plzeň\n".encode("cp1250"),
+    "is not a table .* set data.parameters.encoding to utf-16-le": "a,b\n1,2\n".encode("utf-16-le"),
     "line 3 is not in UTF-8": "a,b\n1,ü\n".encode() + "2,ü\n".encode("cp1252"),
     "line 302: .* more than 131,072 bytes|line 302 has a cell": "a,b\n" + "1,x\n" * 300 + "1," + "x" * 200_000,
     "column a has 1,001 different values": "a,b\n" + "".join(f"k{row % 1001},1\n" for row in range(4000)),

@@ -33,7 +33,7 @@ TASKS: Final = (
     Task(
         "Say how to read the tables",
         "--formula 'ill ~ stage' --categorical stage --table a.csv",
-        ("--positive", "--categorical", "--recode", "--columns"),
+        ("--positive", "--categorical", "--recode", "--columns", "--encoding"),
     ),
     Task(
         "Federate a training script",

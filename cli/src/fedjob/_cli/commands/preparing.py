@@ -219,6 +219,12 @@ def data_fetch_command(name: str, folder: Path | None, base: str | None) -> None
 @click.option("--event", metavar="COLUMN", help="With --time: column that says whether the event happened.")
 @click.option("--positive", multiple=True, metavar="A,B", help="Values of the outcome that count as the event.")
 @click.option("--columns", multiple=True, metavar="A,B", help="Names of all columns, for files without a header.")
+@click.option(
+    "--encoding",
+    multiple=True,
+    metavar="[SITE:]NAME",
+    help="Encoding of text files that are not in UTF-8, such as cp1252 or south:cp1250. Can be repeated.",
+)
 @click.option("--ignore", multiple=True, metavar="A,B", help="Columns to leave out.")
 @click.option("--categorical", multiple=True, metavar="A,B", help="Numeric columns to treat as categories.")
 @click.option(

@@ -146,6 +146,9 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     help="JSON with a list (- for standard input), npz with array x, a table, or JSONL with texts.",
 )
 @click.option(
+    "--encoding", metavar="NAME", help="Encoding of a text file in --inputs, such as cp1252.  [default: UTF-8]"
+)
+@click.option(
     "--image",
     "images",
     multiple=True,

@@ -13,6 +13,7 @@ from typing import Final
 
 from pathspec import GitIgnoreSpec
 
+from fedjob_protocol._storage.text import decode_text
 from fedjob_protocol._user_code.listing import COPIES_FOLDER, PRIVATE_MARKERS, is_environment
 from fedjob_protocol._user_code.old_runs import old_outputs
 
@@ -136,7 +137,7 @@ class Exclusions:
     def _gitignore(self, folder: Path) -> GitIgnoreSpec:
         if folder not in self._patterns:
             file = folder / ".gitignore"
-            lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines() if file.is_file() else []
+            lines = decode_text(file.read_bytes(), is_strict=False).splitlines() if file.is_file() else []
             self._patterns[folder] = GitIgnoreSpec.from_lines(list(filter(_is_pattern, lines)))
         return self._patterns[folder]
 

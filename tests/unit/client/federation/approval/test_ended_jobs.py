@@ -17,7 +17,7 @@ from fedjob_client.errors import RefusedError
 from fedjob_workloads._tables.strict.studies import FILE as HISTORY_FILE
 from tests.unit.client.federation.approval.hospital import COLUMNS, a_study, an_analysis
 from tests.unit.client.federation.test_results import Hub
-from tests.unit.client.policy.strict_member import ACCEPTED, Member
+from tests.unit.client.policy.strict_member import ACCEPTED, Member, training
 
 ASKS_AGAIN = "AwaitingApproval: the job has ended at this site before, and its approval with it"
 
@@ -92,6 +92,22 @@ async def test_a_record_of_0_3_0_loses_its_approval_also_if_the_job_was_back_alr
     migrate(site.folder)
     assert site.folder.enrolment().format == 2
     assert site.announce(an_analysis()) == ASKS_AGAIN
+
+
+def test_a_guessed_encoding_enters_the_policy_and_approvals_stay(site):
+    member = Member(site.path, entry={"offer": COLUMNS}, trainers=["builtin:logistic"])
+    rows = site.path / "rows.csv"
+    rows.write_bytes(rows.read_bytes().replace(b"drug", "Süd".encode("cp1252")))
+    site.announce(an_analysis())
+    assert site.approve() == "Approved"
+    assert member.answer(training(label="ill")).startswith("hidden: ")
+    site.folder.amend(format=1)
+    migrate(site.folder)
+    member.site = site.folder.policy()
+    assert member.site.data["patients"].model_extra == {"encoding": "cp1252"}
+    site.policy = member.site.model_copy(update={"approval": site.policy.approval})
+    assert site.answer() == "Approved"
+    assert member.join(training(label="ill")).table.site.train.table.columns["arm"].spellings == ("placebo", "Süd")
 
 
 @pytest.mark.parametrize("has_run", [True, False])

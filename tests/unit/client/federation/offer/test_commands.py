@@ -44,6 +44,16 @@ def test_recoded_values_take_their_categories_along(site, values, categories):
     assert sorted(stage["categories"]) == [*categories]
 
 
+def test_a_table_in_a_code_page_is_offered_with_its_encoding(site, tmp_path):
+    (tmp_path / "towns.csv").write_text("town,ill\n" + "Plzeň,0\nBrno,1\n" * 30, encoding="cp1250")
+    offer = ("offer", "--data", f"towns={tmp_path / 'towns.csv'}", "--yes")
+    with pytest.raises(SystemExit, match=r"line 2 is not in UTF-8; .*data\.towns\.encoding .*`encoding: cp1252`"):
+        site.run(*offer)
+    site.run(*offer, "--encoding", "cp1250")
+    assert site.site.data["towns"].model_extra["encoding"] == "cp1250"
+    assert "plzeň" in site.run("offer").lower()
+
+
 def test_each_consent_is_told_in_words(site):
     keys = [field.alias for name, field in Disclosure.model_fields.items() if name.startswith("allow_")]
     values = dict.fromkeys(keys, "true") | {"allowOverlapWith": "[heart-risk]"}

@@ -31,6 +31,7 @@ _FILE_OPTIONS: Final = (
     IMAGES,
     TEXTS,
     *_COLUMN_OPTIONS,
+    "encoding",
     "base",
     "lora",
     "secure_aggregation",
@@ -54,12 +55,15 @@ def init_examples(
         return
     _check(options)
     data = IMAGES if options[IMAGES] else TEXTS
+    parameters = {name: int_or_text(options[name]) for name in _COLUMN_OPTIONS if options[name] is not None}
+    if options["encoding"]:
+        parameters["encoding"] = options["encoding"][0]
     request = ExamplesRequest(
         data=data,
         paths=options[data],
         folder=check_new_manifest(file, f"if it has {data}, put --{data} before it", force=force),
         name=job_name(file) or "job",
-        parameters={name: int_or_text(options[name]) for name in _COLUMN_OPTIONS if options[name] is not None},
+        parameters=parameters,
         lora=bool(options["lora"]),
         privacy={"secureAggregation": {}} if options["secure_aggregation"] else None,
         base=options["base"],
@@ -115,6 +119,8 @@ def _check(options: Mapping[str, Any]) -> None:
     if not options[IMAGES] and not options[TEXTS]:
         name = next(name for name in ("base", "lora", "text") if name in used)
         raise UsageError(f"--{name} is for fine-tuning; name the examples of each site with --images or --texts")
+    if len(options["encoding"]) > 1 or ":" in "".join(options["encoding"]):
+        raise UsageError("images and texts take one --encoding for all sites; save the other files as UTF-8")
     if "recode" in used:
         example = "--set 'spec.data.parameters.recode.COLUMN.values={OLD: NEW}'"
         raise UsageError(f"--recode is not for images and texts; write {example}")

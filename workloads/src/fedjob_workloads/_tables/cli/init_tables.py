@@ -38,6 +38,7 @@ _USAGES: Final = {
     r"\bcategorical\b": "--categorical COLUMN",
     r"\bignore\b": "--ignore COLUMN",
     r"parameters\.columns\b": "--columns A,B",
+    r"parameters\.encoding\b": "--encoding [SITE:]NAME",
 }
 """The option to suggest for an error whose message matches the pattern."""
 _JOB_NAME: Final = re.compile(r"[a-z]([a-z0-9-]{0,28}[a-z0-9])?")
@@ -132,6 +133,10 @@ def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:
         if column in recoded:
             raise UsageError(f"--recode names {column!r} twice for {site or 'all sites'}; put its rules in one {{…}}")
         recoded[column] = rules
+    for site, _, encoding in (text.rpartition(":") for text in options["encoding"]):
+        parameters = sites.setdefault(site_of(site, options["tables"]), {}) if site else data
+        if parameters.setdefault("encoding", encoding) != encoding:
+            raise UsageError(f"--encoding names two for {site or 'all sites'}; write each as SITE:NAME")
     return TablesRequest(
         tables=options["tables"],
         model=options["model"],

@@ -22,9 +22,10 @@ from typing import BinaryIO, Final
 import pyarrow as pa
 
 from fedjob_client.errors import ColumnError, DataError
+from fedjob_protocol._storage.text import UTF8, marked_encoding
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
-from fedjob_workloads._tables.reading.encoding import as_utf8
+from fedjob_workloads._tables.reading.encoding import NAME_ENCODING, as_utf8, converted
 from fedjob_workloads._tables.reading.formats import unpacked
 from fedjob_workloads._tables.reading.grid import Grid
 from fedjob_workloads._tables.reading.kinds import _fewest_patients, _is_patient_index
@@ -98,9 +99,7 @@ def _decoded(line: bytes, number: int) -> str:
     try:
         return line.decode()
     except UnicodeDecodeError:
-        raise DataError(
-            f"line {number} is not in UTF-8; save the file as UTF-8, or set data.parameters.encoding"
-        ) from None
+        raise DataError(f"line {number} is not in UTF-8; {NAME_ENCODING}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,20 +186,19 @@ def unpacked_start(source: Path | bytes) -> bytes:
 
 def in_utf8(source: Path | bytes, encoding: str | None) -> Path | bytes:
     """Return a file as it is if its lines can be read singly, or else its content."""
-    is_plain = not start_of(source).startswith((_GZIP_START, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    is_utf8 = (encoding or "utf8").lower().replace("-", "") in ("utf8", "utf8sig")
-    if is_plain and is_utf8:
+    start = start_of(source)
+    is_utf8 = (marked_encoding(start) or encoding or UTF8).lower().replace("-", "") in ("utf8", "utf8sig")
+    if is_utf8 and not start.startswith(_GZIP_START):
         return source.absolute() if isinstance(source, Path) else source
-    return as_utf8(unpacked(source), encoding, notes=[])
+    return as_utf8(unpacked(source), encoding)
 
 
 def json_lines(source: Path | bytes, encoding: str | None) -> JsonLines | None:
     """Return the lines of JSONL, or the objects of a JSON list as such; ``None`` for another format."""
-    # Without zero bytes and byte order marks, the start of UTF-16 looks like that of UTF-8.
-    start = unpacked_start(source).replace(b"\0", b"").lstrip(codecs.BOM_UTF8 + codecs.BOM_UTF16_LE)
+    start = converted(unpacked_start(source), encoding, is_strict=False)
     has_json_suffix = isinstance(source, Path) and source.suffix.lower() in _SUFFIXES and source.is_file()
     if _LIST_START.match(start):
-        content = as_utf8(unpacked(source), encoding, notes=[])
+        content = as_utf8(unpacked(source), encoding)
         return JsonLines(Lines(_as_lines(content)))
     if has_json_suffix or _OBJECT_START.match(start):
         return JsonLines(Lines(in_utf8(source, encoding)))

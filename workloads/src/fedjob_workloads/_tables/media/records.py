@@ -23,6 +23,7 @@ from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._storage.text import decode_text
 from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import GAPS, name_key, near_names, value_key
 from fedjob_protocol._tables.summary import Kind
@@ -67,7 +68,7 @@ class _Cells:
 
 def _delimiter_of_names(source: Path | bytes, names: frozenset[str]) -> str | None:
     """Return the delimiter if the first line has one of the names. Prose below it would mislead a guess."""
-    lines = unpacked_start(source).decode("utf-8-sig", errors="replace").splitlines()
+    lines = decode_text(unpacked_start(source), is_strict=False).splitlines()
     first_line = lines[0] if lines else ""
     is_binary = not first_line.replace("\t", "").isprintable()
     if is_binary:

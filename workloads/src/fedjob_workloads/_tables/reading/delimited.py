@@ -1,6 +1,6 @@
 """Read CSV, TSV and similar text files into a `Grid`: named columns of raw texts.
 
-Encoding, delimiter and header are guessed unless the parameters set them, and unusual guesses are added to ``notes``.
+Delimiter and header are guessed unless the parameters set them, and unusual guesses are added to ``notes``.
 pyarrow parses a regular file. Any other goes through the slower module ``csv``, which evens out harmless flaws, and
 knows the line number for an error.
 """
@@ -95,7 +95,7 @@ def read_delimited(
     content: bytes, settings: FileFormat, expected: frozenset[str], notes: list[str], *, allows_short_rows: bool = False
 ) -> Grid:
     """Return the cells of a text file; raise `DataError`. ``expected`` column names help to find the header."""
-    content = as_utf8(content, settings.encoding, notes)
+    content = as_utf8(content, settings.encoding)
     delimiter = settings.delimiter
     if hint := _HINT.match(content):
         content = content[hint.end() :]

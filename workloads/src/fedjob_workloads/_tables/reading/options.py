@@ -42,7 +42,7 @@ class FileFormat(Message):
     decimal: Literal[".", ","] | None = None
     """The decimal mark. By default, each column shows its own, or follows the others."""
     encoding: Annotated[str, Field(max_length=40)] | None = None
-    """UTF-8, UTF-16 and Windows-1252 are detected. Name any other encoding, such as ``cp1250``."""
+    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     """The sheet of a workbook. By default, it is the only visible one with content."""
     missing_values: Cells | None = None

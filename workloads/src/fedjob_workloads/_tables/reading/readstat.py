@@ -82,7 +82,7 @@ def read_labelled(content: bytes, path: Path | None, most_bytes: int, encoding: 
         _, metadata = read(metadataonly=True, **metadata_options)
         cells = dict(_columns(read, metadata, most_bytes))
     except (pyreadstat.ReadstatError, pyreadstat.PyreadstatError, ValueError, IndexError) as error:
-        remedy = "save it again, or set data.parameters.encoding, such as to Windows-1252"
+        remedy = "save it again, or set data.parameters.encoding, such as to cp1252"
         raise DataError(f"cannot be read as a file of {program} ({one_line(error)}); {remedy}") from None
     if not any(map(len, cells.values())):
         raise DataError("has no example")

@@ -47,6 +47,7 @@ def _refuse_file_options(request: TablesRequest) -> None:
         "--clients": request.clients,
         "--columns": request.parameters.get("columns"),
         "--group": request.parameters.get("group"),
+        "--encoding": any("encoding" in own for own in (request.parameters, *request.sites.values())),
         "--recode": request.sites or request.parameters.get("recode"),
     }
     for flag, value in values.items():
