@@ -26,7 +26,7 @@ from fedjob_client._tasks.training import budget_of
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
-from fedjob_client._training.wrappers import check_preparation, first_preparation, prepare
+from fedjob_client._training.wrappers import first_preparation, prepare
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._messages.client_api import EvaluationView
 from fedjob_protocol._messages.report_privacy import disclosed
@@ -34,7 +34,6 @@ from fedjob_protocol._numerics.tensors import MAX_HEADER_BYTES
 from fedjob_protocol._privacy.accountant import record_steps
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._steps.api import StepTask
-from fedjob_protocol._tables.preparation import Preparation
 
 _log = logging.getLogger(__name__)
 
@@ -57,7 +56,7 @@ class PodRound(RoundWork):
         if task.round == 0:
             return self._initial(job, task, model)
         assert model is not None
-        _prepare(job, model.preparation)
+        prepare(job.trainer, model.preparation)
         self.progress.round = task.round
         receipts: dict[int, Receipt] = {}
         call = Call(progress=self.progress, max_bytes=answers.largest_update(job, model, self._site))
@@ -82,9 +81,8 @@ class PodRound(RoundWork):
         )
 
     def _initial(self, job: Loaded, task: StepTask, given: LoadedModel | None) -> EncodedUpdate:
-        check_preparation(job.trainer, task.preparation)
         preparation = first_preparation(job.trainer, given, task.preparation)
-        _prepare(job, preparation)
+        prepare(job.trainer, preparation)
         limit = self._site.limits.max_model_bytes
         call = Call(progress=self.progress, max_bytes=limit + MAX_HEADER_BYTES)
         outcome, payload = _ask(self._pod, job, task, given, call)
@@ -113,7 +111,7 @@ class _PodSite(AnsweringSite):
         job = self.job
         assert self.model is not None
         self.check_metrics()
-        _prepare(job, self.model.preparation)
+        prepare(job.trainer, self.model.preparation)
         if job.table is not None:
             job.table.check_evaluated_rows()
         outcome, _ = _ask(self.pod, job, self.task, self.model, self.call)
@@ -132,12 +130,6 @@ class _PodSite(AnsweringSite):
             rounds.store(comparison.model_copy(update=known | {"digest": model.digest}))
         except OSError as error:  # the job must not learn of it
             _log.warning("round %d: the comparison cannot be stored: %s", self.task.round, error)
-
-
-def _prepare(job: Loaded, preparation: Preparation | None) -> None:
-    """Apply the site's rules on rows to a model's inputs, before the pod gets that model."""
-    check_preparation(job.trainer, preparation)
-    prepare(job.trainer, preparation)
 
 
 def _ask(

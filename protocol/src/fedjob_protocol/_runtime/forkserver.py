@@ -39,7 +39,7 @@ PR_SET_PDEATHSIG: Final = 1
 CLIENT_MODULES: Final = (
     "fedjob_client.app",
     "fedjob_client._command",
-    "fedjob_workloads._tables.checks.proposals",
+    "fedjob_workloads._tables.trainer",
     "uvicorn.lifespan.on",
     "uvloop",
     "encodings.idna",

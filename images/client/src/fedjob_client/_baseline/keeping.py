@@ -31,7 +31,7 @@ def keep(job: Loaded, model: LoadedModel, number: int, baseline: Baseline) -> No
         goal=config.baseline.goal,
         classes=_class_names(job, model),
         trains=config.traits.trains,
-        has_examples=job.examples is not None,
+        has_examples=job.table is not None and job.table.has_examples,
         generates_text=model_traits(builtin_model).generates_text,
     )
     state_dir = folder.parents[1]

@@ -20,6 +20,7 @@ from fedjob_client._datasets.whole_groups import group_owners
 from fedjob_client.data.dataset import Array, Dataset, Source, Split, random_generator
 from fedjob_client.errors import DataError
 from fedjob_protocol._registry.builtin import DATA_SETS, implementation
+from fedjob_protocol._registry.workloads import MissingWorkloadError, require_built_in
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme, Role
 
 LIMIT_SEED: Final = 20_160_217
@@ -171,6 +172,10 @@ def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, in
 def _source(config: DataConfig, seed: int, index: int) -> Source:
     if config.name not in DATA_SETS:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
+    try:
+        require_built_in(config.name)
+    except MissingWorkloadError as error:
+        raise DataError(f"data {config.name}: {error}") from None
     parameters_type = DATA_SETS[config.name]
     config = local_data(config)  # downloads any object URLs
     parameters = read_parameters(parameters_type, config.parameters, where="data.parameters", error=DataError)

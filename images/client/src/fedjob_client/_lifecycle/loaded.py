@@ -274,6 +274,4 @@ class Loaded:
         table = table_of(self.working_trainer(columns))
         if table is not None and preparation is not None:
             self.check_preparation(table, preparation)
-            # Check the rules of differential privacy before converting, since its errors tell about the rows.
-            table.check_preparation(preparation)
             table.prepare(preparation)

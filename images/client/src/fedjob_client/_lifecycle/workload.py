@@ -13,10 +13,10 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.errors import DataError
+from fedjob_client.errors import DataError, SettingsError
 from fedjob_client.trainer import Array, ClientContext, Trainer, TrainerFactory
 from fedjob_protocol._messages.client_api import SurveyRequest
-from fedjob_protocol._registry.workloads import MissingWorkloadError, part_of_data, part_of_job
+from fedjob_protocol._registry.workloads import MissingWorkloadError, part_of_job
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm
@@ -70,17 +70,24 @@ class WorkloadTrainer:
 
 def built_in_factory(config: ClientConfig) -> TrainerFactory:
     """Return the factory of a built-in model's trainer; raise `ClientError` if the job cannot use the model."""
-    return part_of_job("trainer", WorkloadTrainer, config.model.name, None).factory(config)
+    return _part(model=config.model.name).factory(config)
 
 
 def data_part(data_set: str) -> WorkloadTrainer:
-    """Return the part of the workload that reads a data set."""
-    return part_of_data("trainer", WorkloadTrainer, data_set)
+    """Return the part of the workload that reads a data set; raise `SettingsError` if that is not installed."""
+    return _part(data=data_set)
 
 
 def installed_data_part(data_set: str) -> WorkloadTrainer:
     """Return the same, or else the defaults: a custom trainer may read its own files under any name."""
     try:
         return data_part(data_set)
-    except MissingWorkloadError:
+    except SettingsError:
         return WorkloadTrainer()
+
+
+def _part(*, model: str | None = None, data: str | None = None) -> WorkloadTrainer:
+    try:
+        return part_of_job("trainer", WorkloadTrainer, model, None, data)
+    except MissingWorkloadError as error:
+        raise SettingsError(f"model {model}: {error}" if model else f"data {data}: {error}") from None

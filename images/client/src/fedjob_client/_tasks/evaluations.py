@@ -14,7 +14,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
-from fedjob_client._training.wrappers import check_preparation, personal_of, prepare
+from fedjob_client._training.wrappers import personal_of, prepare
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._numerics.scores import pooled_metrics
@@ -28,7 +28,6 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: St
     assert task.base is not None
     began = time.perf_counter()
     trainer = job.working_trainer(task.columns)
-    check_preparation(trainer, model.preparation)
     prepare(trainer, model.preparation)
     if (personal := personal_of(trainer)) and not personal.is_trained:  # it has no model of its own yet
         return EvaluationView(base=task.base, state=EvaluationState.DONE, examples=0)

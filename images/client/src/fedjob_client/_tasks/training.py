@@ -36,7 +36,7 @@ from fedjob_client._training.training import (
     train,
     trainer_backend,
 )
-from fedjob_client._training.wrappers import check_preparation, prepare
+from fedjob_client._training.wrappers import prepare
 from fedjob_client.errors import IdleError, NonFiniteError
 from fedjob_client.trainer import Trainer, load_trainer
 from fedjob_protocol._messages.client_api import TrainTask
@@ -88,8 +88,6 @@ def check_support(job: Loaded) -> Differential | None:
 def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = _checked_settings(job)
-    check_preparation(trainer, task.preparation)
-    check_preparation(trainer, given.preparation if given else None)
     trainer = check_training_of_table(job, trainer, given, task)
     update = initial(trainer, given, task)
     has_custom_trainer = bool(job.config.trainer)
@@ -172,7 +170,6 @@ def _train_with_noise(
     progress: TrainingProgress,
 ) -> EncodedUpdate:
     """Train with DP-SGD, for the unit ``Record``."""
-    check_preparation(trainer, base.preparation)
     prepare(trainer, base.preparation)
     charge = job.charge or partial(_charge, budget_of(job, settings))
     receipts = list[Receipt]()

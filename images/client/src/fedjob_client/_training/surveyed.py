@@ -107,10 +107,6 @@ class SurveyedTrainer(Trainer, ABC):
         """Return the preparation of a warm start: that of the ``stored`` model, with this job's settings."""
 
     @abstractmethod
-    def check_preparation(self, preparation: Preparation) -> None:
-        """Refuse a preparation before any row is converted, if the errors of that would tell what noise hides."""
-
-    @abstractmethod
     def prepare(self, preparation: Preparation) -> None:
         """Create the job's trainer for a model's preparation, unless it exists."""
 

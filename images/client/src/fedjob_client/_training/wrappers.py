@@ -82,13 +82,6 @@ def first_preparation(
     return table.continued(checkpoint.preparation, surveyed)
 
 
-def check_preparation(trainer: Trainer, preparation: Preparation | None) -> None:
-    """Apply `SurveyedTrainer.check_preparation`, if there is such a trainer."""
-    table = table_of(trainer)
-    if table is not None and preparation is not None:
-        table.check_preparation(preparation)
-
-
 def _without_table(trainer: Trainer) -> Trainer:
     table = table_of(trainer)
     return trainer if table is None else table.prepared

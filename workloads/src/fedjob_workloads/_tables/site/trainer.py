@@ -258,14 +258,11 @@ class TableTrainer(SurveyedTrainer):
         return continued(stored, surveyed)
 
     @override
-    def check_preparation(self, preparation: Preparation) -> None:
-        if demand := record_demand(self.config):
-            check_listed(demand, self.site.design, preparation)
-
-    @override
     def prepare(self, preparation: Preparation) -> None:
         if preparation == self.preparation:
             return
+        if demand := record_demand(self.config):  # first, since the errors of converting rows tell about them
+            check_listed(demand, self.site.design, preparation)
         self.workload_part.check_checkpoint(preparation)
         source = self.table_source
         self._check_is_open()
