@@ -15,7 +15,7 @@ RUN python3 -m venv /build/tools \
     && python3 -m venv --without-pip /opt/fedjob \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --require-hashes -r requirements/image-client.txt \
     && find /opt/fedjob/lib -type d -name tests -path '*/site-packages/*' -prune -exec rm -rf {} + \
-    && /opt/fedjob/bin/python -m compileall -q -j 0 /opt/fedjob/lib
+    && /opt/fedjob/bin/python -m compileall -q -j 0 -x 'kubernetes/(aio/)?client/(models|api)/' /opt/fedjob/lib
 COPY images/prune.py ./
 RUN /opt/fedjob/bin/python prune.py /opt/fedjob
 

@@ -5,7 +5,6 @@ import json
 import pytest
 
 import fedjob
-from fedjob._cluster import login
 from tests.support.cluster.jobs import a_job, a_steered_job, hold, release
 
 
@@ -93,7 +92,7 @@ def test_a_pod_uses_its_service_account_and_namespace(cluster, home, tmp_path, m
     access = cluster.access
     for name, text in {"token": access.token, "ca.crt": access.ca.read_text(), "namespace": home}.items():
         (tmp_path / name).write_text(text)
-    monkeypatch.setattr(login, "SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setattr("fedjob_protocol._kubernetes.kubeconfig.SERVICE_ACCOUNT", tmp_path)
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", access.url.rpartition(":")[2])

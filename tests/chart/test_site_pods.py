@@ -9,6 +9,7 @@ import secrets
 import shutil
 from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
@@ -196,6 +197,31 @@ def test_a_preempted_job_keeps_its_place_in_the_queue(site):
     assert [job["metadata"]["name"] for job in site.jobs()] == [name]
 
 
+@pytest.mark.parametrize("may_watch", [True, False])
+def test_a_wait_sends_no_request_unless_the_role_lacks_watch(site, monkeypatch, caplog, may_watch):
+    if not may_watch:
+        rules = site.api.get("roles", site.namespace, "agent")["rules"]
+        rules = [rule | {"verbs": [verb for verb in rule["verbs"] if verb != "watch"]} for rule in rules]
+        site.api.patch("roles", site.namespace, "agent", {"rules": rules})
+    monkeypatch.setattr(launching, "WAITING_PAUSE_SECONDS", 0.05)
+    launcher = site.launcher(queue="gpus")
+    name = created(site, launcher)["metadata"]["name"]
+    monkeypatch.setattr(launcher._api, "_request", requests := Mock(wraps=launcher._api._request))
+    counts = []
+
+    def admit_later(wait):
+        if wait is None:
+            raise _LookedError
+        counts.append(requests.call_count)
+        if len(counts) == 10:
+            site.api.patch("jobs", site.namespace, name, {"spec": {"suspend": False}})
+
+    with pytest.raises(_LookedError):
+        launcher.connect(admit_later)
+    assert (counts[0] == counts[-1]) == may_watch
+    assert caplog.text.count("may not watch jobs") == (not may_watch)
+
+
 def test_jobs_share_the_sites_gpus(site):
     first, second = site.launcher("first", gpus=2), site.launcher("second", gpus=1)
     created(site, first)
@@ -246,9 +272,9 @@ def test_a_rejection_is_refused_and_only_the_log_has_its_words(site, caplog):
 
 
 def test_the_wait_outlasts_an_expired_token(site):
-    launcher = site.launcher()
     (site.folder / "token").write_text("expired")
-    assert "401" in look(launcher).detail
+    launcher = site.launcher()
+    assert "Unauthorized" in look(launcher).detail
     site.renew_token()
     created(site, launcher)
 

@@ -108,7 +108,7 @@ class _Api(Handler):
         seen = {
             "server": self.server.name + path.partition("/api")[0],
             "namespace": path.partition("/namespaces/")[2].partition("/")[0],
-            "token": self.headers.get("Authorization", "").removeprefix("Bearer "),
+            "token": self.headers.get("Authorization", "").removeprefix("Bearer ").removeprefix("bearer "),
             "certificate": peer["subject"][0][0][1] if peer else "",
             "acts_as": sorted(f"{name[12:]}={text}" for name, text in headers if name.startswith("impersonate-")),
             "proxy": scene.tunnels.get(self.client_address[1], ""),

@@ -5,6 +5,7 @@ the garbage collector. Each pod has its own address in 127/8 and its own empty v
 the network, and sees the site's data at their usual paths.
 """
 
+import copy
 import json
 import os
 import secrets
@@ -166,8 +167,10 @@ class SiteCluster(ExitStack):
         self.token = secrets.token_hex()
         self._jobs = {}
         self._secrets = {}
+        self._delayed = set()
         self._pods = {}
         self._pods_by_job = {}
+        self._lists = {}
         self._errors = []
         self._lock = threading.RLock()
         self._stopping = threading.Event()
@@ -238,18 +241,12 @@ class SiteCluster(ExitStack):
                     return self._create(self._jobs, body)
                 case "POST", ["secrets"]:
                     return self._create(self._secrets, body)
-                case "GET", ["jobs"]:
-                    return _list(self._jobs.values(), query["labelSelector"])
-                case "GET", ["pods"]:
-                    return _list([pod.document() for pod in self._pods.values()], query["labelSelector"])
+                case "GET", ["jobs" | "pods" | "events" as kind]:
+                    return self._list(kind, query)
                 case "GET", ["networkpolicies"]:
                     return 200, json.dumps({"items": [NO_EGRESS]})
-                case "GET", ["events"]:
-                    return 200, json.dumps({"items": []})
                 case "GET", ["jobs", name] if name in self._jobs:
                     return 200, json.dumps(self._jobs[name])
-                case "GET", ["pods", name] if name in self._pods:
-                    return 200, json.dumps(self._pods[name].document())
                 case "GET", ["pods", name, "log"] if name in self._pods:
                     return 200, self._pods[name].log(query["container"])
                 case "DELETE", ["jobs", name] if name in self._jobs:
@@ -262,14 +259,41 @@ class SiteCluster(ExitStack):
             self._errors.append(f"unexpected call: {method} {path}")
             return 403, json.dumps({"message": "forbidden"})
 
+    def changes(self, path, query):
+        """Yield the events of a watch, until the cluster stops."""
+        known = self._lists[query["resourceVersion"]]
+        while not self._stopping.wait(TICK_SECONDS):
+            found = _by_name(self._items(path.rpartition("/")[2], query))
+            yield from ({"type": "DELETED", "object": each} for name, each in known.items() if name not in found)
+            yield from ({"type": "MODIFIED", "object": each} for name, each in found.items() if each != known.get(name))
+            known = found
+
+    def _items(self, kind, query):
+        if kind == "events":
+            return []
+        key, has_value, value = query["labelSelector"].partition("=")
+        with self._lock:
+            documents = self._jobs.values() if kind == "jobs" else [pod.document() for pod in self._pods.values()]
+            labelled = [copy.deepcopy(document) for document in documents if key in document["metadata"]["labels"]]
+        return [document for document in labelled if not has_value or document["metadata"]["labels"][key] == value]
+
+    def _list(self, kind, query):
+        items = self._items(kind, query)
+        version = str(len(self._lists))
+        self._lists[version] = _by_name(items)
+        return 200, json.dumps({"metadata": {"resourceVersion": version}, "items": items})
+
     def _training_pod(self):
         (pod,) = [pod for pod in self._pods.values() if pod.process and pod.name != "listener"]
         return pod
 
     def _create(self, objects, document):
         name = document["metadata"]["name"]
+        if objects is self._secrets and name not in self._delayed:  # as if a ResourceQuota were busy
+            self._delayed.add(name)
+            return 409, json.dumps({"message": "the object has been modified", "reason": "Conflict"})
         if name in objects:
-            return 409, json.dumps({"message": "already exists"})
+            return 409, json.dumps({"message": "already exists", "reason": "AlreadyExists"})
         document["metadata"]["uid"] = secrets.token_hex(8)
         objects[name] = document
         self.received.append(document)
@@ -369,11 +393,8 @@ class SiteCluster(ExitStack):
             self.started.append((pod, container["name"], psutil.Process(pod.process.pid)))
 
 
-def _list(documents, selector):
-    key, has_value, value = selector.partition("=")
-    labelled = [document for document in documents if key in document["metadata"]["labels"]]
-    items = [document for document in labelled if not has_value or document["metadata"]["labels"][key] == value]
-    return 200, json.dumps({"items": items})
+def _by_name(documents):
+    return {document["metadata"]["name"]: document for document in documents}
 
 
 class _Request(BaseHTTPRequestHandler):
@@ -385,14 +406,26 @@ class _Request(BaseHTTPRequestHandler):
         cluster = self.server.cluster
         url = urlsplit(self.path)
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if self.headers["Authorization"] == f"Bearer {cluster.token}":
-            status, text = cluster.answer(self.command, url.path, dict(parse_qsl(url.query)), json.loads(body or "{}"))
-        else:
+        query = dict(parse_qsl(url.query))
+        if self.headers["Authorization"].lower() != f"bearer {cluster.token}":
             status, text = 401, "{}"
+        elif "watch" in query:
+            self._stream(cluster.changes(url.path, query))
+            return
+        else:
+            status, text = cluster.answer(self.command, url.path, query, json.loads(body or "{}"))
         self.send_response(status)
         self.send_header("Content-Length", str(len(text.encode())))
         self.end_headers()
         self.wfile.write(text.encode())
+
+    def _stream(self, events):
+        self.send_response(200)
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        for event in events:
+            line = json.dumps(event).encode() + b"\n"
+            self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
 
     do_POST = do_DELETE = do_GET  # noqa: N815 - the base class calls these
 

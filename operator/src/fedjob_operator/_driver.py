@@ -32,7 +32,7 @@ from typing_extensions import override
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.contenders import Contenders
 from fedjob_operator._adapters.hub import HttpHub
-from fedjob_operator._adapters.kube.client import KubeClient, Login
+from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.disruption_budgets import DisruptionBudgets
 from fedjob_operator._adapters.kube.documents import (
     FEDERATIONS,
@@ -64,6 +64,8 @@ from fedjob_operator._ports import CallError, Programs
 from fedjob_operator._reconcile import OnChange, Reconciler
 from fedjob_protocol._codes.errors import FedJobError, backoff_seconds
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError, ApiUnavailableError
+from fedjob_protocol._kubernetes.login import Login
+from fedjob_protocol._kubernetes.session import open_session
 from fedjob_protocol._runtime.concurrency import cancel_all, wait_while
 from fedjob_protocol._runtime.process import task_fields
 
@@ -212,7 +214,7 @@ class Watches:
         @kopf.on.login(id="login", registry=registry)
         async def begin(**_: Any) -> kopf.AiohttpSession:
             login = await self.log_in()
-            return kopf.AiohttpSession(server=login.server, aiohttp_session=login.open_session(cut_documents))
+            return kopf.AiohttpSession(server=login.server, aiohttp_session=open_session(login, cut_documents))
 
         @kopf.on.cleanup(id="end", registry=registry)
         async def end(**_: Any) -> None:

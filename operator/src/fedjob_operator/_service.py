@@ -30,7 +30,7 @@ from pydantic import ValidationError
 
 from fedjob_operator._adapters.connections import Connections, Share
 from fedjob_operator._adapters.http import HttpPrograms
-from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
+from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.crds import CrdGuard
 from fedjob_operator._adapters.kube.documents import SECRETS, text
 from fedjob_operator._adapters.kube.events import EventWriter
@@ -54,6 +54,8 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.routes import METRICS_PORT
 from fedjob_protocol._http.metrics import serve_metrics
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
+from fedjob_protocol._kubernetes.login import Login
+from fedjob_protocol._kubernetes.session import open_session
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.tls import PodTls
 from fedjob_protocol._runtime.concurrency import background
@@ -278,7 +280,7 @@ async def _guard_key(api: KubeClient, settings: OperatorSettings, supervisor: Su
 def _pod_session(settings: OperatorSettings, login: Login, connections: Connections) -> aiohttp.ClientSession:
     """Open the session for calls to pods. It has no limit of its own, at which one job would hold up the others."""
     if settings.reach != "direct":
-        return login.open_session()
+        return open_session(login)
     SSLProtocol.max_size = TLS_BUFFER_BYTES
     if connections.keeps_idle:
         return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=60))

@@ -10,12 +10,12 @@ import pytest
 
 from fedjob_operator._adapters import http
 from fedjob_operator._adapters.http import HttpPrograms
-from fedjob_operator._adapters.kube import client as kube
 from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.documents import PODS
 from fedjob_operator._core.state.actions import ReadState
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes import retries
 from fedjob_protocol._kubernetes.errors import ApiError
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.builders import callee
@@ -71,7 +71,7 @@ async def forever(request):
 @pytest.mark.parametrize("requests_to", [to_api_server, to_program])
 @pytest.mark.parametrize("cancelled_after", [0.9 * LIMIT, 1.1 * LIMIT])
 async def test_a_cancel_at_the_time_limit_is_not_lost(requests_to, cancelled_after, monkeypatch, tmp_path):
-    monkeypatch.setattr(kube, "TRY_SECONDS", LIMIT)
+    monkeypatch.setattr(retries, "TRY_SECONDS", LIMIT)
     monkeypatch.setattr(http, "ANSWER_SECONDS", LIMIT)
     async with silent_server() as (url, asked), requests_to(url, tmp_path) as request:
         task = asyncio.create_task(forever(request))

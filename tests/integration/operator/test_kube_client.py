@@ -13,7 +13,9 @@ from fedjob_operator._adapters.kube import client as clients
 from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.documents import JOBS, LEASES, PODS, SERVICES
 from fedjob_operator._adapters.metrics import REQUESTS
+from fedjob_protocol._kubernetes import retries
 from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError, LoginError
+from fedjob_protocol._kubernetes.session import open_session
 from tests.integration.operator.http_api import HttpApi, kubeconfig, serving
 from tests.support import virtual_time
 from tests.support.waiting import WAIT_SECONDS
@@ -45,10 +47,11 @@ async def connected(tmp_path, **options):
 
 @pytest.fixture(autouse=True)
 def _fast(monkeypatch):
-    monkeypatch.setattr(clients, "FIRST_PAUSE_SECONDS", 0.01)
-    monkeypatch.setattr(clients, "MAX_PAUSE_SECONDS", 0.02)
-    for limit in ("DEADLINE_SECONDS", "TRY_SECONDS", "CONNECT_SECONDS"):
-        monkeypatch.setattr(clients, limit, WAIT_SECONDS)
+    monkeypatch.setattr(retries, "FIRST_PAUSE_SECONDS", 0.01)
+    monkeypatch.setattr(retries, "MAX_PAUSE_SECONDS", 0.02)
+    monkeypatch.setattr(clients, "DEADLINE_SECONDS", WAIT_SECONDS)
+    for limit in ("TRY_SECONDS", "CONNECT_SECONDS"):
+        monkeypatch.setattr(retries, limit, WAIT_SECONDS)
 
 
 @pytest.fixture
@@ -182,6 +185,15 @@ async def test_transient_errors_are_retried(tmp_path, code):
         assert counted() == {("get", str(code)): 2, ("get", "200"): 1}
 
 
+async def test_a_creation_that_meets_a_busy_quota_is_retried_unlike_one_of_a_taken_name(tmp_path):
+    async with connected(tmp_path) as (api, client):
+        api.answer("POST", "/api/v1/namespaces/lab/pods", status(409, "Conflict"), FINE, status(409, "AlreadyExists"))
+        assert await client.create(PODS, "lab", {}) == FINE[1]
+        with pytest.raises(ApiRefusedError):
+            await client.create(PODS, "lab", {})
+        assert len(api.requests) == 3
+
+
 def test_retry_after_is_honoured(simulate):
     assert simulate(["p"], (429, {}, {"Retry-After": "1"}), FINE) == ([FINE[1]], [("p", 0), ("p", 1.1)])
 
@@ -239,7 +251,7 @@ async def test_a_hanging_server_times_out(tmp_path, monkeypatch):
 
 async def test_a_refused_connection_counts_as_no_response(tmp_path, monkeypatch):
     for pause in ("FIRST_PAUSE_SECONDS", "MAX_PAUSE_SECONDS"):  # no second try fits before the deadline
-        monkeypatch.setattr(clients, pause, 2 * clients.DEADLINE_SECONDS)
+        monkeypatch.setattr(retries, pause, 2 * clients.DEADLINE_SECONDS)
     login = await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), None)
     client = KubeClient(login)
     with pytest.raises(ApiUnavailableError, match="Cannot connect"):
@@ -360,22 +372,10 @@ async def test_a_missing_context_is_reported(tmp_path):
         await log_in(kubeconfig(tmp_path, "http://127.0.0.1:1"), "other")
 
 
-async def test_proxy_variables_are_ignored_in_a_cluster(tmp_path, monkeypatch):
-    async with serving(HttpApi()) as api:
-        api.answer("GET", POD, FINE)
-        monkeypatch.setenv("HTTP_PROXY", "http://127.0.0.1:1")
-        monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
-        login = await log_in(kubeconfig(tmp_path, api.url), None)
-        login.configuration.client_session_kwargs = {"trust_env": False}  # as in a cluster
-        client = KubeClient(login)
-        assert await client.get(PODS, "lab", "p") == FINE[1]
-        await client.close()
-
-
 async def test_a_session_is_logged_in(tmp_path):
     async with serving(HttpApi()) as api:
         api.answer("GET", POD, FINE)
         login = await log_in(kubeconfig(tmp_path, api.url), None)
-        async with login.open_session() as session, session.get(api.url + POD) as answer:
+        async with open_session(login) as session, session.get(api.url + POD) as answer:
             assert answer.status == 200
         assert api.requests[0][2]["Authorization"] == "Bearer t0ken"

@@ -10,6 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from fedjob_operator._adapters.kube.client import log_in
+from fedjob_protocol._kubernetes.session import open_session
 from tests.integration.operator.http_api import kubeconfig
 from tests.support.certificates import make_certificate
 
@@ -28,7 +29,7 @@ async def watch(tmp_path):
     async def send(settings):
         authority = {"certificate-authority": str(tmp_path / "server.crt")}
         login = await log_in(configured(tmp_path, str(server.make_url("")), authority | settings), None)
-        async with login.open_session() as session, session.get(login.server) as response:
+        async with open_session(login) as session, session.get(login.server) as response:
             return await response.text()
 
     server = RawTestServer(answer, host="127.0.0.1")

@@ -15,10 +15,8 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock, patch
 
-from kubernetes.aio.client.configuration import Configuration
-
 from fedjob_operator import _service as service
-from fedjob_operator._adapters.kube.client import KubeClient, Login
+from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import JOBS, PODS, Kind, label, meta, name_of, uid_of
 from fedjob_operator._api.types import Document, entries
 from fedjob_operator._api.v1alpha1 import INDEX_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
@@ -28,6 +26,7 @@ from fedjob_operator._service import OperatorSettings
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT, CLIENT_PORT
 from fedjob_protocol._kubernetes.errors import ApiRefusedError
+from fedjob_protocol._kubernetes.login import Login
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import EvaluationReport, FailureReport, ReplacedClients, RoundSpec
 from tests.support.builders import JobBuilder
@@ -301,9 +300,9 @@ class SimulatedCluster:
                 return left
 
         async def log_in(*_: Any) -> Login:
-            configuration = Configuration(host=f"http://{API_SERVER[0]}:{API_SERVER[1]}")
-            configuration.client_session_kwargs = {"trust_env": False}
-            return Login(configuration, None)
+            login = Login(f"http://{API_SERVER[0]}:{API_SERVER[1]}")
+            login.credentials()  # not in a thread, which virtual time does not wait for
+            return login
 
         def health(*_: Any, alive: Any, ready: Any) -> Any:
             self.health = SimpleNamespace(server_port=0, server_name="", close=lambda: None, alive=alive, ready=ready)

@@ -22,7 +22,7 @@ USES = [
     ("fedjob_client._tasks.transfer.session", "aiohttp:ClientRequest", "update_expect_continue _continue loop"),
     ("fedjob_client._tasks.transfer.session", "aiohttp:Payload", "_autoclose _size _value"),
     ("fedjob_client._cuda.kernels", "numba.cuda.simulator.kernelapi:FakeCUDAShared", "array _allocations"),
-    ("fedjob_operator._adapters.kube.login.sessions", "aiohttp:ClientRequest", "_ssl update_proxy"),
+    ("fedjob_protocol._kubernetes.session", "aiohttp:ClientRequest", "_ssl update_proxy"),
     ("fedjob._results.tracking", "tensorboardX:record_writer", "register_writer_factory"),
 ]
 

@@ -1,14 +1,13 @@
 """Send requests to a Kubernetes API server, and turn its refusals into errors with a remedy.
 
-Every command with ``--namespace`` goes through a `Cluster`, which logs in on first use. Requests use urllib3, which
-works in any thread and beside a running event loop.
+Every command with ``--namespace`` goes through a `Cluster`, which logs in on first use.
 """
 
 import json
 import re
 import weakref
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -19,7 +18,7 @@ from typing_extensions import override
 
 from fedjob._errors import ClusterError
 from fedjob._local.http import error_detail
-from fedjob._observer import warn
+from fedjob._observer import observer, warn
 from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS, Kind
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.types import Document
@@ -27,11 +26,13 @@ from fedjob_operator._api.v1alpha1 import (
     FederatedJob,
 )
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._kubernetes.errors import ApiUnavailableError, LoginError
+from fedjob_protocol._kubernetes.retries import is_transient
 
 if TYPE_CHECKING:
     from urllib3 import BaseHTTPResponse
 
-    from fedjob._cluster.login import Login
+    from fedjob_protocol._kubernetes.client import BlockingClient
 
 UNREACHABLE: Final = "Unreachable"
 """Reason of a transient error, after which the request can be repeated."""
@@ -66,28 +67,31 @@ class Cluster:
     @override
     def __getstate__(self) -> dict[str, object]:
         """Leave the connections and credentials out of a pickle; its reader logs in again."""
-        return {name: value for name, value in vars(self).items() if name != "_login"}
+        return {name: value for name, value in vars(self).items() if name != "_client"}
 
     @cached_property
-    def _login(self) -> "Login":
-        from fedjob._cluster.login import Login  # noqa: PLC0415 - slow, and local runs do not need it
+    def _client(self) -> "BlockingClient":
+        from fedjob_protocol._kubernetes.client import BlockingClient  # noqa: PLC0415 - slow; not for local runs
+        from fedjob_protocol._kubernetes.kubeconfig import find_login  # noqa: PLC0415 - the same
 
-        login = Login(self._kubeconfig, self.context)
-        if login.profile.context:  # a later login must not follow a change of the current context
-            self._kubeconfig = login.profile.files
-            self.context = login.profile.context
-        weakref.finalize(self, login.close)
-        return login
+        with _cluster_errors():
+            login = find_login(self._kubeconfig, self.context)
+        if login.context:  # a later login must not follow a change of the current context
+            self._kubeconfig = login.files
+            self.context = login.context
+        client = BlockingClient(login, f"fedjob/{__version__}")
+        weakref.finalize(self, client.close)
+        return client
 
     @cached_property
     def current_namespace(self) -> str:
         """The namespace of all requests."""
-        return self.namespace or self._login.profile.namespace
+        return self.namespace or self._client.login.namespace
 
     @property
     def current_context(self) -> str | None:
         """The context of all requests; ``None`` for the ServiceAccount of this pod."""
-        return self._login.profile.context
+        return self._client.login.context
 
     @property
     def location(self) -> str:
@@ -140,38 +144,30 @@ class Cluster:
         seconds: float | None = ANSWER_SECONDS,
     ) -> Iterator["BaseHTTPResponse"]:
         """Yield a successful answer before its body is read; ``seconds`` is the longest wait for its next bytes."""
-        import urllib3  # noqa: PLC0415 - slow, and local runs do not need it
+        client = self._client
+        with _cluster_errors(), ExitStack() as stack:
+            client.login.credentials()  # a plugin may ask the user questions, which the spinner would overwrite
+            with observer().waiting("waiting for the cluster"):
+                request = client.stream(method, url, body, headers or {}, connect=ANSWER_SECONDS, read=seconds)
+                response = stack.enter_context(request)
+            if response.status == HTTPStatus.UNAUTHORIZED and not client.login.sends_credentials:
+                message = f"{client.login.route} asks for credentials, which are only sent with TLS; use https://"
+                raise ClusterError(message, reason="Unauthorized")
+            if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                raise _refusal(url, response.status, response.read(1 << 16), self.location)
+            for warning in response.headers.getlist("Warning"):
+                warn(f"warning: {warning.removeprefix('299 - ')}")
+            yield response
 
-        def send() -> urllib3.BaseHTTPResponse:
-            return self._login.send(
-                method,
-                url,
-                {"User-Agent": f"fedjob/{__version__}", **(headers or {})},
-                body=body,
-                redirect=False,
-                preload_content=False,
-                timeout=urllib3.Timeout(connect=ANSWER_SECONDS, read=seconds),
-                retries=urllib3.Retry(3, connect=0, read=1, other=0, raise_on_status=False),
-            )
 
-        try:
-            response = send()
-            if response.status == HTTPStatus.UNAUTHORIZED:  # the credentials may have been renewed
-                response.close()
-                if not self._login.authenticator.sends_credentials:
-                    message = f"{self._login.route} asks for credentials, which are only sent with TLS; use https://"
-                    raise ClusterError(message, reason="Unauthorized")
-                response = send()
-            with closing(response):
-                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    raise _refusal(url, response.status, response.read(1 << 16), self.location)
-                for warning in response.headers.getlist("Warning"):
-                    warn(f"warning: {warning.removeprefix('299 - ')}")
-                yield response
-        except urllib3.exceptions.HTTPError as error:
-            cause = str(getattr(error, "reason", error)).rpartition("): ")[2]  # without "HTTPSConnection(host=…): "
-            message = f"no cluster answers at {self._login.route}: {cause}; check your kubeconfig and the network"
-            raise ClusterError(message, reason=UNREACHABLE) from error
+@contextmanager
+def _cluster_errors() -> Iterator[None]:
+    try:
+        yield
+    except LoginError as error:
+        raise ClusterError(str(error), reason="NoLogin", remedy=error.remedy) from error
+    except ApiUnavailableError as error:
+        raise ClusterError(f"{error}; check your kubeconfig and the network", reason=UNREACHABLE) from error
 
 
 def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
@@ -190,8 +186,7 @@ def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
         message = f"{message} in {location}"
     if status == HTTPStatus.UNAUTHORIZED:
         message = f"the cluster does not accept your credentials ({message}); log in again"
-    is_transient = status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS
-    return ClusterError(message, reason=UNREACHABLE if is_transient else str(answer.get("reason", "")))
+    return ClusterError(message, reason=UNREACHABLE if is_transient(status) else str(answer.get("reason", "")))
 
 
 def parsed(text: str | bytes) -> Document:

@@ -6,7 +6,6 @@ An aggregator's claim holds checkpoints and the round log. A client's claims com
 
 from typing import Final
 
-from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.spec import ClientState
 from fedjob_operator._api.types import Document, WhenDeleted, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -18,6 +17,7 @@ from fedjob_operator._build.names import (
 )
 from fedjob_operator._core.state.client_state import STATE_VOLUME, has_state_claims
 from fedjob_operator._core.state.clients import client_group
+from fedjob_protocol._runtime.quantities import amount
 
 STATE_CLAIM: Final[Document] = {
     "metadata": {"name": STATE_VOLUME},
@@ -73,6 +73,6 @@ def _state_template(job: FederatedJob) -> Document:
     size = state.size
     storage_class = state.storage_class_name or storage.storage_class_name
     if job.spec.client_state is None:  # a client's state grows with the model, as the aggregator's data do
-        size = max(size, storage.size, key=lambda quantity: bytes_of(quantity) or 0)
+        size = max(size, storage.size, key=lambda quantity: amount(quantity) or 0)
     spec = {"resources": {"requests": {"storage": size}}, "storageClassName": storage_class}
     return merged(STATE_CLAIM, {"spec": spec})

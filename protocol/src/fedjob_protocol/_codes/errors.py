@@ -182,7 +182,7 @@ def backoff_seconds(failures: int, first: float, most: float) -> float:
     """Return the pause after a number of failures in a row: doubled from ``first`` to ``most``, without jitter.
 
     Requests retry with tenacity. The state machines cannot, since they have neither clock nor random numbers. Nor can
-    the operator's loop, which counts failures across its passes, also in virtual time.
+    the operator's loop, which counts failures across its passes, or the API server's clients, which share their rules.
     """
     doublings = min(failures - 1, 30)  # limited, so that the power cannot overflow
     return min(first * 2.0**doublings, most)

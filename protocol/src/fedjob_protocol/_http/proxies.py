@@ -38,7 +38,7 @@ def proxies_for(servers: Iterable[str], environment: Mapping[str, str]) -> dict[
         address = _system_proxy(url) if variable is None else variable.strip()
         if address:
             source = "the system's proxy setting" if variable is None else "HTTPS_PROXY"
-            proxies[url.rstrip("/")] = _proxy(address, source)
+            proxies[url.rstrip("/")] = parse_proxy(address, source)
     return proxies
 
 
@@ -68,7 +68,8 @@ def _covers(entry: str, url: str) -> bool:
     return entry == "*" or is_in_domain
 
 
-def _proxy(address: str, source: str) -> Proxy:
+def parse_proxy(address: str, source: str) -> Proxy:
+    """Return the proxy at an address; raise a `ValueError` that names the ``source``, but no password."""
     with suppress(ValueError):
         parts = urlsplit(address if "://" in address else f"http://{address}")
         # After an unescaped / ? or # in a password, its beginning would be taken for the port.

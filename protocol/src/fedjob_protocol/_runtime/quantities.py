@@ -5,22 +5,18 @@ from fractions import Fraction
 from math import ceil
 from typing import Final
 
-_QUANTITY: Final = re.compile(r"\+?(\d{1,30}\.?\d{0,30}|\.\d{1,30})(?:([KMGTPE]i)|([numkMGTPE])|([eE][+-]?\d{1,2}))?")
-"""A number with a binary suffix (1Gi), a decimal one (50m), an exponent (1e6), or none of them."""
+_QUANTITY: Final = re.compile(r"\+?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([KMGTPE]i|[numkMGTPE]|[eE][+-]?\d{1,2})?")
+"""What the API server accepts. The library also takes 1K, NaN, and exponents that would fill the memory."""
 _POWERS_OF_1024: Final = {"Ki": 1, "Mi": 2, "Gi": 3, "Ti": 4, "Pi": 5, "Ei": 6}
-_POWERS_OF_1000: Final = {"n": -3, "u": -2, "m": -1, "k": 1, "M": 2, "G": 3, "T": 4, "P": 5, "E": 6}
 
 
 def amount(quantity: object) -> Fraction | None:
     """Return the value of a quantity of any resource, such as ``50m`` or ``1Gi``; ``None`` if it is none."""
-    if (parts := _QUANTITY.fullmatch(str(quantity))) is None:
+    if not _QUANTITY.fullmatch(str(quantity)):
         return None
-    number, binary, decimal, exponent = parts.groups()
-    if binary:
-        return Fraction(number) * Fraction(1024) ** _POWERS_OF_1024[binary]
-    if decimal:
-        return Fraction(number) * Fraction(1000) ** _POWERS_OF_1000[decimal]
-    return Fraction(number + (exponent or ""))
+    from kubernetes.utils import parse_quantity  # noqa: PLC0415 - slow, and most local runs have no quantity
+
+    return Fraction(parse_quantity(str(quantity)))
 
 
 def quantity_of(value: Fraction) -> str:

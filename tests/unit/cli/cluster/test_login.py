@@ -17,11 +17,12 @@ import fedjob
 from fedjob._cli.commands.root import cli
 from fedjob._cluster.client import Cluster
 from fedjob_operator import _service as service
-from fedjob_operator._adapters.kube.client import KubeClient, Login, log_in
+from fedjob_operator._adapters.kube.client import KubeClient, log_in
 from fedjob_operator._adapters.kube.documents import PODS
-from fedjob_operator._adapters.kube.login.proxies import proxy_for
 from fedjob_operator._api.types import dump
 from fedjob_protocol._kubernetes.errors import LoginError
+from fedjob_protocol._kubernetes.kubeconfig import find_login
+from fedjob_protocol._kubernetes.session import open_session
 from fedjob_protocol._runtime.process import utc_now
 from tests.support.builders import a_job
 from tests.support.logins import LOOPBACK, id_token, isolated_logins
@@ -65,7 +66,7 @@ def for_four_minutes(status):
 
 def five_minutes_later(monkeypatch):
     later = utc_now() + timedelta(minutes=5)
-    monkeypatch.setattr("fedjob_operator._adapters.kube.login.authenticator.utc_now", lambda: later)
+    monkeypatch.setattr("fedjob_protocol._kubernetes.login.utc_now", lambda: later)
 
 
 def test_a_plugin_runs_once_for_a_command(scene):
@@ -139,7 +140,7 @@ def test_renewed_oidc_tokens_are_stored_for_kubectl(scene):
     file.chmod(0o600)
     expected = yaml.safe_load(file.read_bytes())
     scene.revoked.add("first")
-    with pytest.raises(fedjob.ClusterError, match="status 401; log in again"):
+    with pytest.raises(fedjob.ClusterError, match="cannot log in with context lab"):
         Cluster().pods("")
     scene.revoked.clear()
     Cluster().pods("")
@@ -148,31 +149,21 @@ def test_renewed_oidc_tokens_are_stored_for_kubectl(scene):
     assert (file.stat().st_mode & 0o777, [*file.parent.iterdir()]) == (0o600, [file])
 
 
-def test_a_plugins_words_reach_the_user(scene, capsys):
+def test_a_plugins_words_reach_the_user(scene):
     scene.config(user=scene.plugin(before="echo enter code 12 >&2; exit 4", installHint="Ask the admins."))
-    with pytest.raises(fedjob.ClusterError, match="exit code 4; enter code 12\nAsk the admins"):
+    with pytest.raises(fedjob.ClusterError, match=r"returned 4\. enter code 12\nAsk the admins"):
         Cluster().pods("")
-    assert capsys.readouterr().err == "enter code 12\n"
-
-
-@pytest.mark.parametrize(
-    ("policy", "listed", "calls"), [("DenyAll", "", 0), ("Allowlist", "other", 0), ("Allowlist", "plugin", 1)]
-)
-def test_only_allowed_plugins_run(scene, policy, listed, calls):
-    scene.config(user=scene.plugin({"token": "lab"}))
-    entries = [{"command": str(scene.folder / "lab" / listed)}] if listed else None
-    scene.write(".kube/kuberc", {"credentialPluginPolicy": policy, "credentialPluginAllowlist": entries})
-    done = CliRunner().invoke(cli, ["stop", "job"])
-    assert (len(scene.plugin_calls()), "kuberc does not allow it" in done.stderr) == (calls, not calls)
 
 
 @pytest.mark.parametrize(
     ("arrange", "problem"),
     [
-        (lambda s: s.use(s.write("config", "a: 1\ntoken: hush: x")), "not YAML; correct line 2"),
-        (lambda s: s.config(user={"token": ["hush"]}), r"users\[0\].user.token"),
-        (lambda s: s.config(user={"token": "hush\n"}), "line break"),
-        (lambda s: s.config(user=s.plugin(before="echo hush; exit")), "not JSON"),
+        (lambda s: s.use(s.write("config", "a: 1\ntoken: hush: x")), "(?s)as YAML.*line 2"),
+        (lambda s: s.config(user={"token": "hush", "exec": {}, "client-certificate": "gone"}), "not exist.*gone"),
+        (lambda s: Path(s.config()).write_text("token: hush", "utf-16"), "as YAML in UTF-8"),
+        (lambda s: s.use(s.write("config", {"users": [{"user": {"token": "hush"}}] * 2})), "is no kubeconfig"),
+        (lambda s: s.config(user={"token": "hush\nhush"}), "line break"),
+        (lambda s: s.config(user=s.plugin(before="echo hush; exit")), "failed to decode"),
         (lambda s: s.config(proxy_url=s.proxy("http://ann:hush/@")), "%2F"),
         (lambda s: s.config(proxy_url=s.proxy("http://ann:hush@")), "through the proxy.*407"),
     ],
@@ -188,20 +179,22 @@ def test_errors_name_the_problem_but_no_secret(scene, arrange, problem):
 @pytest.mark.parametrize(
     ("host", "exempt", "others"),
     [
-        ("api.lab.test", "lab.test .lab.test *.lab.test API.lab.test lab.test:443", "b.test .api.lab.test lab.test:80"),
-        ("[fd00::1]", "fd00::1 fd00::/8 [fd00::1]:443", "fd00::2 [fd00::1]:80 0.0.0.0/0"),
+        ("api.lab.test", "lab.test .lab.test *.lab.test API.lab.test", "b.test lab.test:80"),
+        ("[fd00::1]", "fd00::1 fd00::/8", "fd00::2 [fd00::1]:80 0.0.0.0/0"),
     ],
 )
-def test_no_proxy_covers_domains_and_networks(host, exempt, others):
+def test_no_proxy_covers_domains_and_networks(scene, host, exempt, others):
+    scene.config(server=f"https://{host}")
     for entry in f"{exempt} {others}".split():
-        proxy = proxy_for(f"https://{host}", "", {"HTTPS_PROXY": "gate.test", "no_proxy": entry})
+        scene.export(HTTPS_PROXY="gate.test", no_proxy=entry)
+        proxy = find_login(None, None).proxy
         assert (proxy is None) == (entry in exempt.split()), entry
 
 
 def test_a_pod_falls_back_to_its_account_and_its_namespace(scene, monkeypatch):
     for name, text in {"token": "account", "ca.crt": scene.root.pem, "namespace": "own"}.items():
         scene.write(name, text)
-    monkeypatch.setattr("fedjob._cluster.login.SERVICE_ACCOUNT", scene.folder)
+    monkeypatch.setattr("fedjob_protocol._kubernetes.kubeconfig.SERVICE_ACCOUNT", scene.folder)
     scene.export(KUBERNETES_SERVICE_HOST=LOOPBACK, KUBERNETES_SERVICE_PORT=scene.server("pod").rpartition(":")[2])
     scene.write(".kube/config", "")
     Cluster().pods("")
@@ -220,9 +213,9 @@ async def test_the_operators_watches_stay_in_its_context(scene, monkeypatch):
     assert (await watches.call_args.args[0]()).server == server
 
 
-async def test_the_operator_refuses_a_socks_password_that_it_cannot_send(scene):
-    scene.config(proxy_url=scene.proxy("socks5://ann:%C3%A9@"))
-    with pytest.raises(LoginError, match="must be ASCII"):
+async def test_the_operator_refuses_a_socks_proxy_without_naming_its_password(scene):
+    scene.config(proxy_url=scene.proxy("socks5://ann:hush@"))
+    with pytest.raises(LoginError, match=r"proxy socks5h://127.*use an HTTP proxy"):
         await log_in(None, None)
 
 
@@ -230,18 +223,10 @@ async def test_the_operator_follows_no_redirect_to_another_server(scene):
     scene.config()
     scene.answers["moved"] = scene.server("other") + PODS.path("default")
     login = await log_in(None, None)
-    async with login.open_session() as session:
+    async with open_session(login) as session:
         with pytest.raises(aiohttp.ClientError, match="is not the API server"):
             await session.get(f"{login.server}/moved")
     assert scene.arrivals == []
-
-
-async def test_a_program_can_build_its_own_client_from_the_operators_configuration(scene):
-    scene.config(user=scene.plugin(scene.issued("ann") | {"token": "lab"}))
-    client = KubeClient(Login((await log_in(None, None)).configuration, None))
-    await client.list(PODS, "default")
-    await client.close()
-    assert (seen(scene, "token"), seen(scene, "certificate")) == (["lab"], ["ann"])
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_pods import Images
@@ -84,8 +83,3 @@ def test_a_classifier_that_ends_up_guessing_is_named(number, loss, accuracy, war
     job = job.model_copy(update={"status": job.status.model_copy(update={"survey": SurveyStatus(classes=4)})})
     record = SimpleNamespace(round=number, model_bytes=1, metrics={"loss": loss, "accuracy": accuracy}, contributors=[])
     assert ("NothingLearned" in dict(status_rules_of(job.spec).round_warnings(job, record))) == warns
-
-
-def test_quantities():
-    found = [bytes_of(text) for text in ("1.5Gi", "2k", "3M", "1e3", "1E", 7, "1m", None)]
-    assert found == [1.5 * 2**30, 2000, 3e6, 1000, 1e18, 7, None, None]

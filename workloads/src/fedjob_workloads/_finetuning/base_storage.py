@@ -6,8 +6,8 @@ The operator applies this to clients, evaluator and model servers, before it mer
 import math
 from typing import Final
 
-from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.types import Document, as_object
+from fedjob_protocol._runtime.quantities import amount
 
 HOME_SIZE: Final = "32Gi"
 """Limit of the emptyDir with Hugging Face's downloads. It reserves nothing, and holds 15 billion weights of 16 bits."""
@@ -33,11 +33,11 @@ def _with_more_memory(resources: Document) -> Document:
     """Raise the request to `MEMORY`, unless an administrator has removed the request or set a lower limit."""
     requests = as_object(resources.get("requests"))
     limits = as_object(resources.get("limits"))
-    request = bytes_of(requests.get("memory"))
+    request = amount(requests.get("memory"))
     if not request:
         return resources
-    limit = bytes_of(limits.get("memory")) or math.inf
-    needed = bytes_of(MEMORY)
+    limit = amount(limits.get("memory")) or math.inf
+    needed = amount(MEMORY)
     assert needed is not None
     if request < needed <= limit:
         return {**resources, "requests": {**requests, "memory": MEMORY}}

@@ -1,30 +1,26 @@
-"""A blocking client of the Kubernetes API for the agent's own namespace. It never uses a proxy."""
+"""Read, watch, create and delete the objects in the agent's own namespace, as its ServiceAccount."""
 
 import json
-import ssl
+import logging
 from collections.abc import Mapping
-from contextlib import closing, suppress
-from http import HTTPStatus
-from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from threading import Event
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import urlencode
 
-from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.errors import SettingsError
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError, LoginError
+
+if TYPE_CHECKING:
+    from fedjob_protocol._kubernetes.watch import Mirror
 
 Document: TypeAlias = dict[str, Any]
 
-TIMEOUT_SECONDS: Final = 5.0
-MAX_ANSWER_BYTES: Final = 16 << 20
+DEADLINE_SECONDS: Final = 5.0
+"""Time limit of a request with its retries. It is short, since a member cannot be stopped during one."""
 _GROUPS: Final = {"jobs": "/apis/batch/v1", "networkpolicies": "/apis/networking.k8s.io/v1"}
 
-
-class ApiError(ClientError):
-    """A request has failed. ``status`` is ``None`` if there was no answer."""
-
-    def __init__(self, message: str, status: int | None = None) -> None:
-        super().__init__(message)
-        self.status = status
+_log = logging.getLogger(__name__)
 
 
 class NamespaceApi:
@@ -32,74 +28,93 @@ class NamespaceApi:
 
     def __init__(self, service_account: Path, environment: Mapping[str, str]) -> None:
         """Raise `SettingsError` outside a pod with a service account."""
+        from fedjob_protocol._kubernetes.client import BlockingClient  # noqa: PLC0415 - slow; most sites have no pods
+        from fedjob_protocol._kubernetes.login import AccountLogin  # noqa: PLC0415 - the same
+
         try:
-            self._host = environment["KUBERNETES_SERVICE_HOST"]
-            self._port = int(environment["KUBERNETES_SERVICE_PORT"])
-            self.namespace = (service_account / "namespace").read_text().strip()
-            self._tls = ssl.create_default_context(cafile=service_account / "ca.crt")
-        except (KeyError, OSError, ValueError) as error:
+            login = AccountLogin(service_account, environment)
+        except LoginError as error:
             remedy = "run the agent with the chart fedjob-site"
-            raise SettingsError(f"training pods need Kubernetes' API server ({error!r}); {remedy}") from error
-        self._token_file = service_account / "token"
+            raise SettingsError(f"training pods need Kubernetes' API server ({error}); {remedy}") from error
+        self.namespace = login.namespace
+        self._client = BlockingClient(login, "fedjob-agent")
+        self._mirrors: dict[str, Mirror] = {}
+        self._unwatched_kinds: set[str] = set()
+        self._changed = Event()
 
     def get(self, kind: str, name: str) -> Document | None:
         """Return an object, or ``None`` if there is none."""
-        answer = self._request("GET", kind, f"/{name}", tolerated=HTTPStatus.NOT_FOUND)
-        return None if answer is None else _parsed(answer)
+        try:
+            return _parsed(self._request("GET", self._url(kind, f"/{name}")))
+        except ApiRefusedError as error:
+            if error.is_absent:
+                return None
+            raise
 
     def find(self, kind: str, **selectors: str) -> list[Document]:
         """Return the objects that match a ``labelSelector`` or a ``fieldSelector``."""
-        return _parsed(self._request("GET", kind, query=selectors) or b"").get("items") or []
+        return _parsed(self._request("GET", self._url(kind, **selectors))).get("items") or []
+
+    def watched(self, kind: str, **selectors: str) -> list[Document]:
+        """Return the same as `find`, and watch it until `stop_watching`. Later calls send nothing, but may lag."""
+        from fedjob_protocol._kubernetes.watch import Mirror  # noqa: PLC0415 - as above
+
+        url = self._url(kind, **selectors)
+        mirror = self._mirrors.get(url)
+        if mirror and mirror.is_current:
+            return mirror.objects
+        if mirror and mirror.is_forbidden and kind not in self._unwatched_kinds:
+            self._unwatched_kinds.add(kind)
+            _log.warning("the Role agent may not watch %s, so they are polled; run `helm upgrade`", kind)
+        mirror = Mirror(_parsed(self._request("GET", url)))
+        self._mirrors[url] = mirror
+        if kind not in self._unwatched_kinds:
+            mirror.follow(self._client, url, self._changed)
+        return mirror.objects
+
+    def wait_for_change(self, seconds: float) -> None:
+        """Sleep until a watched object has changed, at most for some time."""
+        self._changed.wait(seconds)
+        self._changed.clear()
+
+    def stop_watching(self) -> None:
+        """End all watches, so that the next `watched` shows all earlier changes."""
+        for mirror in self._mirrors.values():
+            mirror.close()
+        self._mirrors.clear()
 
     def create(self, kind: str, document: Document) -> Document | None:
         """Create an object, and return it as it is stored; ``None`` if it exists already."""
-        answer = self._request("POST", kind, body=document, tolerated=HTTPStatus.CONFLICT)
-        return None if answer is None else _parsed(answer)
+        try:
+            return _parsed(self._request("POST", self._url(kind), document))
+        except ApiRefusedError as error:
+            if error.reason == "AlreadyExists":
+                return None
+            raise
 
     def delete(self, kind: str, name: str) -> None:
         """Delete an object if it exists, with all that it owns. By default, a Job would leave its pods behind."""
-        self._request("DELETE", kind, f"/{name}", {"propagationPolicy": "Background"}, tolerated=HTTPStatus.NOT_FOUND)
+        try:
+            self._request("DELETE", self._url(kind, f"/{name}", propagationPolicy="Background"))
+        except ApiRefusedError as error:
+            if not error.is_absent:
+                raise
 
     def log(self, pod: str, container: str, lines: int, most_bytes: int) -> str:
         """Return the last lines of a container's output."""
-        query = {"container": container, "tailLines": lines, "limitBytes": most_bytes}
-        return (self._request("GET", "pods", f"/{pod}/log", query) or b"").decode(errors="replace")
+        url = self._url("pods", f"/{pod}/log", container=container, tailLines=lines, limitBytes=most_bytes)
+        return self._request("GET", url).decode(errors="replace")
 
-    def _request(
-        self,
-        method: str,
-        kind: str,
-        rest: str = "",
-        query: Mapping[str, object] | None = None,
-        *,
-        body: Document | None = None,
-        tolerated: int | None = None,
-    ) -> bytes | None:
-        """Return the body of the answer, or ``None`` for the ``tolerated`` status."""
+    def _url(self, kind: str, rest: str = "", /, **query: object) -> str:
         path = f"{_GROUPS.get(kind, '/api/v1')}/namespaces/{self.namespace}/{kind}{rest}"
-        target = f"{path}?{urlencode(query)}" if query else path
-        connection = HTTPSConnection(self._host, self._port, timeout=TIMEOUT_SECONDS, context=self._tls)
-        try:
-            token = self._token_file.read_text().strip()  # the kubelet replaces it every hour
-            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-            with closing(connection):
-                connection.request(method, target, None if body is None else json.dumps(body), headers)
-                with connection.getresponse() as response:
-                    answer = response.read(MAX_ANSWER_BYTES)
-        except (OSError, HTTPException) as error:
-            raise ApiError(f"the cluster's API server does not answer: {error}") from error
-        if response.status == tolerated:
-            return None
-        if response.status >= HTTPStatus.MULTIPLE_CHOICES:
-            message = response.reason
-            with suppress(ApiError):
-                message = _parsed(answer).get("message", message)
-            raise ApiError(f"{method} {kind}: {response.status} {message}", response.status)
-        return answer
+        return f"{path}?{urlencode(query)}" if query else path
+
+    def _request(self, method: str, url: str, document: Document | None = None) -> bytes:
+        return self._client.request(method, url, document, deadline_seconds=DEADLINE_SECONDS)
 
 
 def _parsed(answer: bytes) -> Document:
     try:
         return dict(json.loads(answer))
     except (ValueError, TypeError) as error:
-        raise ApiError("the answer of the cluster's API server is incomplete") from error
+        raise ApiUnavailableError("the answer of the cluster's API server is incomplete") from error

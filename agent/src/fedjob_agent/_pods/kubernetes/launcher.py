@@ -3,12 +3,15 @@
 A *start* is one Job with its own keys. `JobLauncher.connect` looks at it again and again, and each look takes at most
 one step: creating it, letting it pass the probe, dialling it, or replacing it. So the wait can stop and resume at any
 time, and outlasts an absent API server. The server reads the messages of refusals, so only the log has their details.
+
+A look reads what watches have reported, and sends no request while nothing changes. Only the checks that must not lag
+read anew: the GPUs that are taken, the NetworkPolicies, and how a pod has ended.
 """
 
 import logging
 import secrets
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -18,7 +21,7 @@ from typing import Final, NoReturn
 from filelock import FileLock, Timeout
 
 from fedjob_agent._pods.kubernetes import states
-from fedjob_agent._pods.kubernetes.api import ApiError, Document, NamespaceApi
+from fedjob_agent._pods.kubernetes.api import Document, NamespaceApi
 from fedjob_agent._pods.kubernetes.documents import (
     JOB_LABEL,
     PROBE,
@@ -46,6 +49,7 @@ from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
 from fedjob_protocol.wire import printable
 
 STARTING_PAUSE_SECONDS: Final = 0.1
@@ -93,6 +97,11 @@ class _Start:
     open_since: float | None = None
     running_since: float | None = None
 
+    @property
+    def selector(self) -> str:
+        """The label of the Job's pods."""
+        return f"batch.kubernetes.io/job-name={self.name}"
+
 
 class JobLauncher:
     """A `Launcher` for a site on Kubernetes."""
@@ -101,6 +110,7 @@ class JobLauncher:
         """Raise `SettingsError` if the site cannot start pods. All members of a site share the file ``lock``."""
         check_template(settings)
         self._order = order
+        self._selector = f"{JOB_LABEL}={order.job_uid}"
         self._settings = settings
         self._agent = AgentPod.of(environment)
         self._api = NamespaceApi(settings.service_account, environment)
@@ -114,18 +124,14 @@ class JobLauncher:
         """See `Launcher.connect`."""
         if self._is_connected:  # a pod takes only one connection
             self.end()
-        while True:
-            try:
-                outcome = self._look()
-            except ApiError as error:
-                outcome = states.wait_after(str(error))
-            if isinstance(outcome, Link):
-                self._is_connected = True
-                self._lost_starts = 0
-                self._failed_starts = 0
-                return outcome
-            watch(outcome)
-            time.sleep(STARTING_PAUSE_SECONDS if outcome is None else WAITING_PAUSE_SECONDS)
+        try:
+            link = self._wait_for_link(watch)
+        finally:
+            self._api.stop_watching()
+        self._is_connected = True
+        self._lost_starts = 0
+        self._failed_starts = 0
+        return link
 
     def ending(self) -> Ending:
         """See `Launcher.ending`."""
@@ -133,13 +139,16 @@ class JobLauncher:
             return Ending.REMOVED
         gives_up_at = time.monotonic() + ENDING_SECONDS
         presumed = Ending.REMOVED  # if the API server is away too, the fault is hardly the job's
-        while time.monotonic() < gives_up_at:
-            with suppress(ApiError):
-                pod = self._api.get("pods", self._start.pod)
-                if ending := Ending.REMOVED if pod is None else states.ending_of(pod):
-                    return ending
-                presumed = Ending.REMOVED if pod and states.has_silent_node(pod) else Ending.CRASHED
-            time.sleep(2 * STARTING_PAUSE_SECONDS)
+        try:
+            while time.monotonic() < gives_up_at:
+                with suppress(ApiError):
+                    pod = _named(self._api.watched("pods", labelSelector=self._start.selector), self._start.pod)
+                    if ending := Ending.REMOVED if pod is None else states.ending_of(pod):
+                        return ending
+                    presumed = Ending.REMOVED if pod and states.has_silent_node(pod) else Ending.CRASHED
+                self._api.wait_for_change(WAITING_PAUSE_SECONDS)
+        finally:
+            self._api.stop_watching()
         return presumed
 
     def end(self) -> None:
@@ -147,6 +156,7 @@ class JobLauncher:
         start = self._start
         self._start = None
         self._is_connected = False
+        self._api.stop_watching()
         if start is None:
             return
         if start.pod:
@@ -159,6 +169,17 @@ class JobLauncher:
         except ApiError as error:
             _log.warning("cannot delete the Job %s yet: %s", start.name, error)
 
+    def _wait_for_link(self, watch: Watch) -> Link:
+        while True:
+            try:
+                outcome = self._look()
+            except ApiError as error:
+                outcome = states.wait_after(str(error))
+            if isinstance(outcome, Link):
+                return outcome
+            watch(outcome)
+            self._api.wait_for_change(STARTING_PAUSE_SECONDS if outcome is None else WAITING_PAUSE_SECONDS)
+
     def _look(self) -> Link | MemberWait | None:
         if self._start is None:
             pause = backoff_seconds(self._lost_starts, 0.25, LONGEST_PAUSE_SECONDS) if self._lost_starts else 0
@@ -166,20 +187,22 @@ class JobLauncher:
         start = self._start
         if start.created_at is None:
             return self._create(start)
-        job = self._api.get("jobs", start.name)
-        pods = self._api.find("pods", labelSelector=f"batch.kubernetes.io/job-name={start.name}")
+        job = _named(self._api.watched("jobs", labelSelector=self._selector), start.name)
+        is_over = job is None or states.has_finished(job)
+        read = self._api.find if is_over else self._api.watched  # the watch of pods may not have the cause yet
+        pods = read("pods", labelSelector=start.selector)
         pod = next((pod for pod in pods if "deletionTimestamp" not in pod["metadata"]), None)
         if pod and pod["metadata"]["name"] != start.pod:
             self._meet(start, pod)
         ending = states.ending_of(pod) if pod else None
-        if job is None or ending or states.has_finished(job):
+        if job is None or is_over or ending:
             self._replace(start, ending or Ending.REMOVED, pod)
             return None
         if pod and pod.get("status", {}).get("podIP") and (outcome := self._approach(start, pod)):
             return outcome
         events = []
         if time.monotonic() - start.created_at > USUAL_START_SECONDS and not job["spec"].get("suspend"):
-            events = self._api.find("events", fieldSelector=f"involvedObject.uid={(pod or job)['metadata']['uid']}")
+            events = self._api.watched("events", fieldSelector=f"involvedObject.uid={(pod or job)['metadata']['uid']}")
         if rejection := states.rejection_of(events):
             self._refuse(REJECTED, rejection)
         return states.wait_of(job, pod, events)
@@ -188,40 +211,38 @@ class JobLauncher:
         """Create the Job and its Secret, once the job's earlier pods have made room."""
         if time.monotonic() < start.not_before:
             return None
-        selector = f"{JOB_LABEL}={self._order.job_uid}"
-        for earlier in self._api.find("jobs", labelSelector=selector):
+        for earlier in self._api.watched("jobs", labelSelector=self._selector):
             if earlier["metadata"]["name"] != start.name:
                 self._api.delete("jobs", earlier["metadata"]["name"])
-        phases = {pod.get("status", {}).get("phase") for pod in self._api.find("pods", labelSelector=selector)}
+        pods = self._api.watched("pods", labelSelector=self._selector)
+        phases = {pod.get("status", {}).get("phase") for pod in pods}
         if phases - {"Succeeded", "Failed"} and time.monotonic() < start.not_before + RELEASE_SECONDS:
             return None
-        if not self._has_gpus(start):
+        if self._order.gpus and not self._has_gpus(start, self._api.watched("jobs", labelSelector=JOB_LABEL)):
             return _NO_GPUS
         if not self._settings.waives_isolation and not self._listener():  # the pod would hold its GPUs in vain
             return _NO_LISTENER
         wanted = training_job(start.name, self._order, self._settings, self._agent, is_pinned=self._is_pinned())
         try:
             with self._lock.acquire(timeout=LOCK_SECONDS):  # or two members could both take the last GPU
-                if not self._has_gpus(start):
+                if self._order.gpus and not self._has_gpus(start, self._api.find("jobs", labelSelector=JOB_LABEL)):
                     return _NO_GPUS
                 job = self._api.create("jobs", wanted) or self._api.get("jobs", start.name)
             if job:
                 self._api.create("secrets", link_secret(job, start.keys))
         except Timeout:
             return None
-        except ApiError as error:
+        except ApiRefusedError as error:
             if error.status in _FINAL_STATUSES and not states.is_over_quota(str(error)):
                 self._refuse(REJECTED, str(error))
             raise
+        self._api.stop_watching()  # they may not have the new Job yet
         start.created_at = time.monotonic()
         _log.info("created the Job %s for a training pod", start.name)
         return None
 
-    def _has_gpus(self, start: _Start) -> bool:
+    def _has_gpus(self, start: _Start, jobs: Sequence[Document]) -> bool:
         """Return whether the site's limit leaves room. A ResourceQuota would need more than a namespace's rights."""
-        if not self._order.gpus:
-            return True
-        jobs = self._api.find("jobs", labelSelector=JOB_LABEL)
         taken = states.gpus_of([job for job in jobs if job["metadata"]["name"] != start.name])
         return taken + self._order.gpus <= self._settings.max_gpus
 
@@ -236,7 +257,7 @@ class JobLauncher:
 
     def _listener(self) -> list[str]:
         """Return the addresses of the site's listener, one of each family, if it answers."""
-        for pod in self._api.find("pods", labelSelector=f"{ROLE_LABEL}=listener"):
+        for pod in self._api.watched("pods", labelSelector=f"{ROLE_LABEL}=listener"):
             hosts = [entry["ip"] for entry in pod.get("status", {}).get("podIPs", ())]
             if hosts and states.ending_of(pod) is None and listener_word(hosts):
                 return hosts
@@ -263,11 +284,11 @@ class JobLauncher:
         return None
 
     def _probe(self, start: _Start, pod: Document) -> MemberWait | None:
-        if problem := policy_problem(self._api.find("networkpolicies"), pod["metadata"]["labels"]):
-            self._refuse(NOT_ISOLATED.format(Way.POLICY.value), problem)
         listener = self._listener()
         if not listener:
             return _NO_LISTENER
+        if problem := policy_problem(self._api.find("networkpolicies"), pod["metadata"]["labels"]):
+            self._refuse(NOT_ISOLATED.format(Way.POLICY.value), problem)
         try:
             openings = release_if_isolated(pod["status"]["podIP"], start.keys, listener, self._api.namespace)
         except LinkError:  # the probe does not listen yet
@@ -303,6 +324,10 @@ class JobLauncher:
         self._lost_starts = 0
         self._failed_starts = 0
         raise RefusedError(message)
+
+
+def _named(objects: Sequence[Document], name: str) -> Document | None:
+    return next((each for each in objects if each["metadata"]["name"] == name), None)
 
 
 def launcher_for(mandate: Mandate, environment: Mapping[str, str]) -> Launcher:

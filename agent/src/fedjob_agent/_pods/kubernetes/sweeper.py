@@ -9,6 +9,8 @@ from fedjob_agent._pods.kubernetes.api import NamespaceApi
 from fedjob_agent._pods.kubernetes.documents import JOB_LABEL, AgentPod
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_client._policy.pod_settings import read_pod_settings
+from fedjob_client.errors import ClientError
+from fedjob_protocol._kubernetes.errors import ApiError
 
 _log = logging.getLogger("fedjob_client.agent")
 
@@ -30,10 +32,13 @@ class Sweeper:
         return cls(NamespaceApi(settings.service_account, environment))
 
     async def sweep(self, running: Callable[[], Collection[str]]) -> None:
-        """Delete the Jobs of all but the ``running`` jobs, also queued ones; raise `ApiError`."""
-        jobs = await asyncio.to_thread(self._api.find, "jobs", labelSelector=JOB_LABEL)
-        kept = running()  # only now, since a member may have started during the request
-        for metadata in (job["metadata"] for job in jobs):
-            if metadata["labels"][JOB_LABEL] not in kept:
-                await asyncio.to_thread(self._api.delete, "jobs", metadata["name"])
-                _log.info("deleted the Job %s, whose client has ended", metadata["name"])
+        """Delete the Jobs of all but the ``running`` jobs, also queued ones; raise `ClientError`."""
+        try:
+            jobs = await asyncio.to_thread(self._api.find, "jobs", labelSelector=JOB_LABEL)
+            kept = running()  # only now, since a member may have started during the request
+            for metadata in (job["metadata"] for job in jobs):
+                if metadata["labels"][JOB_LABEL] not in kept:
+                    await asyncio.to_thread(self._api.delete, "jobs", metadata["name"])
+                    _log.info("deleted the Job %s, whose client has ended", metadata["name"])
+        except ApiError as error:
+            raise ClientError(str(error)) from error

@@ -1,150 +1,35 @@
-"""The operator's client of the Kubernetes API server, with login, retries and limited concurrency.
+"""The operator's requests to the Kubernetes API server, with deadlines and limited concurrency.
 
-A *flow* is all requests with the same verb, kind and namespace. A *ticket* holds a login's current credentials.
+A *flow* is all requests with the same verb, kind and namespace.
 """
 
 import asyncio
 import json
 import os
-import random
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Final, cast
+from typing import Final
 from urllib.parse import quote, urlencode
 from weakref import WeakValueDictionary
 
 import aiohttp
-from kubernetes.aio.client.api_client import ApiClient
-from kubernetes.aio.client.configuration import Configuration
-from kubernetes.aio.client.rest import RESTClientObject
-from kubernetes.aio.config.kube_config import FileOrData, KubeConfigLoader
-from tenacity import AsyncRetrying, retry_always, wait_exponential
-from typing_extensions import override
 
 from fedjob_operator._adapters import metrics
 from fedjob_operator._adapters.kube.documents import JobKey, Kind, meta, name_of, text
-from fedjob_operator._adapters.kube.login.authenticator import Authenticator
-from fedjob_operator._adapters.kube.login.kubeconfig import HOST_VARIABLE, find_profile, service_account
-from fedjob_operator._adapters.kube.login.sessions import authenticated_session, valid_ticket
 from fedjob_operator._adapters.kube.nesting import MAX_DEPTH, cut
 from fedjob_operator._api.types import Document, as_object, entries
-from fedjob_operator._core.state.observed import MAX_MESSAGE
-from fedjob_protocol._kubernetes.errors import ApiRefusedError, ApiUnavailableError, LoginError
-
-IN_CLUSTER_VARIABLE: Final = HOST_VARIABLE
-_TOKEN: Final = "BearerToken"  # noqa: S105 - the setting's name
-
-
-@dataclass(frozen=True, slots=True)
-class Login:
-    """Address and credentials of an API server."""
-
-    configuration: Configuration
-    loader: KubeConfigLoader | None
-    """Source of renewable credentials; ``None`` if the configuration renews them by itself."""
-
-    @property
-    def server(self) -> str:
-        """URL of the API server, without a slash at the end."""
-        return str(self.configuration.host).rstrip("/")
-
-    async def authorization(self) -> dict[str, str]:
-        """Return the ``Authorization`` header, or nothing if a client certificate is used."""
-        value = await self.configuration.get_api_key_with_prefix(_TOKEN, alias="authorization")
-        return {"Authorization": value} if value else {}
-
-    async def renew(self) -> None:
-        """Read the credentials again, after the API server rejected them."""
-        if self.loader is not None:
-            await self.loader.load_and_set(self.configuration)  # type: ignore[no-untyped-call] # the package has few
-
-    def open_session(self, *middlewares: aiohttp.ClientMiddlewareType) -> aiohttp.ClientSession:
-        """Open an authenticated session; use and close it in the running event loop."""
-        connector = aiohttp.TCPConnector(limit=0, ssl=RESTClientObject(self.configuration).ssl_context)
-        return aiohttp.ClientSession(
-            connector=connector,
-            proxy=self.configuration.proxy,
-            trust_env=self.loader is not None,
-            middlewares=(self._prepare, *middlewares),
-        )
-
-    async def _prepare(
-        self, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
-    ) -> aiohttp.ClientResponse:
-        request.headers.update(await self.authorization())  # for each request, since tokens expire
-        request.server_hostname = self.configuration.tls_server_name or None
-        return await handler(request)
-
-
-@dataclass(frozen=True, slots=True)
-class _KubectlLogin(Login):
-    """A login by kubectl's rules. Its sessions add the credentials, and renew them after a refusal."""
-
-    authenticator: Authenticator
-
-    @override
-    async def renew(self) -> None:
-        self.authenticator.discard(self.authenticator.cached())
-
-    @override
-    def open_session(self, *middlewares: aiohttp.ClientMiddlewareType) -> aiohttp.ClientSession:
-        return authenticated_session(self.authenticator, *middlewares)
-
-
-async def log_in(kubeconfig: str | None, context: str | None) -> Login:
-    """Log in as kubectl would; in a pod, as its ServiceAccount unless a kubeconfig or context is named.
-
-    Raises:
-        LoginError: There are no usable credentials.
-    """
-    is_named = kubeconfig or context or os.environ.get("KUBECONFIG")
-    uses_account = os.environ.get(IN_CLUSTER_VARIABLE) and not is_named
-    authenticator = Authenticator(service_account() if uses_account else find_profile(kubeconfig, context))
-    proxy = authenticator.proxy
-    if proxy and proxy.is_socks and not (proxy.user + proxy.password).isascii():  # a limit of python-socks
-        raise LoginError(f"the operator's user and password for {proxy.url} must be ASCII; use others")
-    return _KubectlLogin(_configuration(authenticator), loader=None, authenticator=authenticator)
-
-
-def _configuration(authenticator: Authenticator) -> Configuration:
-    """Log in, and return the settings for programs that build their own client from `Login.configuration`."""
-
-    async def refresh(settings: Configuration) -> None:
-        settings.api_key[_TOKEN] = (await valid_ticket(authenticator)).credentials.authorization
-
-    credentials = authenticator.ticket().credentials
-    profile = authenticator.profile
-    tls = credentials.tls
-    settings: Any = Configuration(host=authenticator.server, api_key={_TOKEN: credentials.authorization})
-    settings.refresh_api_key_hook = refresh
-    settings.client_session_kwargs = {"trust_env": False}
-    settings.ca_cert_data = tls.authority.decode("ascii", "ignore") if tls.authority else None
-    settings.verify_ssl = not tls.is_insecure
-    settings.tls_server_name = profile.cluster.tls_server_name
-    if proxy := authenticator.proxy:
-        settings.proxy = proxy.url
-        settings.proxy_headers = proxy.headers
-    if tls.certificate:
-        settings.cert_file = _as_file(tls.certificate)
-        settings.key_file = _as_file(tls.key)
-    return cast("Configuration", settings)
-
-
-def _as_file(pem: bytes) -> Any:
-    """Return the path of a temporary file with some data, since the library takes certificates only as files."""
-    return FileOrData({"data": pem}, None, "data", base64_file_content=False).as_file()  # type: ignore[no-untyped-call] # as above
-
+from fedjob_protocol._kubernetes import retries
+from fedjob_protocol._kubernetes.errors import ApiRefusedError, LoginError
+from fedjob_protocol._kubernetes.kubeconfig import find_login
+from fedjob_protocol._kubernetes.login import SERVICE_ACCOUNT, AccountLogin, Login, is_in_pod
+from fedjob_protocol._kubernetes.session import open_session
 
 DEADLINE_SECONDS: Final = 15.0
 """Time limit of a request, including all retries, but not the time that it is queued.
 
 Otherwise a long queue would send every request just before its limit, cancel it, and never get shorter.
 """
-CONNECT_SECONDS: Final = 3.0
-TRY_SECONDS: Final = 10.0
-FIRST_PAUSE_SECONDS: Final = 0.1
-MAX_PAUSE_SECONDS: Final = 2.0
 PAGE: Final = 500
 FLOW_LIMIT: Final = 8
 """The concurrent requests of one flow, so that a hanging admission webhook cannot block all other flows."""
@@ -167,27 +52,41 @@ _METADATA: Final = _Form(media_type="application/json;as=PartialObjectMetadataLi
 Query = Mapping[str, str] | None
 Body = Document | list[Document] | None
 Response = tuple[int, Mapping[str, str], Document]
-"""Status, headers and body; status 0 is no answer."""
+"""Status, headers and body."""
+
+
+async def log_in(kubeconfig: str | None, context: str | None) -> Login:
+    """Log in as kubectl would; in a pod, as its ServiceAccount unless a kubeconfig or context is named.
+
+    Raises:
+        LoginError: There are no usable credentials.
+    """
+    is_named = kubeconfig or context or os.environ.get("KUBECONFIG")
+    uses_account = is_in_pod() and not is_named
+    login = AccountLogin(SERVICE_ACCOUNT, os.environ) if uses_account else find_login(kubeconfig, context)
+    if login.proxy and login.proxy.url.startswith("socks"):  # aiohttp has none
+        raise LoginError(f"the operator cannot reach {login.route}; use an HTTP proxy, or run it in the cluster")
+    login.credentials()
+    return login
 
 
 class KubeClient:
     """Client of the API server.
 
-    Requests are retried after no answer, 429 and 5xx: all are idempotent by names, unique ids or resource versions.
+    Requests are retried, since all are idempotent by names, unique ids or resource versions.
     Methods raise `ApiUnavailableError` without a usable answer in time, and `ApiRefusedError` after a refusal.
     """
 
     def __init__(self, login: Login, *, at_once: int = 20) -> None:
         self._login = login
-        self._has_own_session = isinstance(login, _KubectlLogin)
-        """True if the login's session adds and renews the credentials; otherwise this client does."""
-        self._client = ApiClient(Configuration() if self._has_own_session else login.configuration)
+        self._session: aiohttp.ClientSession | None = None
         self._in_flight = asyncio.Semaphore(at_once)
         self._flows = WeakValueDictionary[tuple[str, Kind | None, str | None], asyncio.Semaphore]()
 
     async def close(self) -> None:
         """Close the connections."""
-        await self._client.close()  # type: ignore[no-untyped-call] # the package has few types
+        if self._session:
+            await self._session.close()
 
     async def get(self, kind: Kind, namespace: str, name: str) -> Document | None:
         """Return an object, or ``None`` if it does not exist."""
@@ -303,33 +202,14 @@ class KubeClient:
         wanted = {key: value for key, value in (query or {}).items() if value}
         url = f"{self._login.server}{quote(path)}" + (f"?{urlencode(wanted)}" if wanted else "")
         loop = asyncio.get_running_loop()
-        spent = 0.0  # seconds in requests; tenacity counts the pauses between them, as idle_for
-        retry_after = 0.0
-        problem = "no answer"
-        backoff = wait_exponential(FIRST_PAUSE_SECONDS, max=MAX_PAUSE_SECONDS)
-        retrying = AsyncRetrying(
-            retry=retry_always,
-            wait=lambda state: max(backoff(state) * random.uniform(0.5, 1.0), retry_after),  # noqa: S311 - jitter
-            stop=lambda state: spent + state.idle_for + state.upcoming_sleep >= DEADLINE_SECONDS,
-            retry_error_callback=lambda _: None,
-        )
-        async for attempt in retrying:
+        tries = retries.Tries(METHODS[verb], path, DEADLINE_SECONDS)
+        while True:
             async with flow, self._in_flight:
                 began = loop.time()
-                left = DEADLINE_SECONDS - spent - attempt.retry_state.idle_for
-                status, headers, answer = await self._try(verb, url, body, form, min(left, TRY_SECONDS))
+                status, headers, answer = await self._try(verb, url, body, form, tries.seconds)
             if 200 <= status < 300:
                 return answer
-            # A timeout has no message, so report the previous failure.
-            fallback = f"{METHODS[verb]} {path}: status {status}" if status else problem
-            problem = text(answer.get("message"))[:MAX_MESSAGE] or fallback
-            is_transient = status in (0, HTTPStatus.TOO_MANY_REQUESTS) or status >= HTTPStatus.INTERNAL_SERVER_ERROR
-            if not is_transient:
-                raise ApiRefusedError(problem, status=status, reason=text(answer.get("reason")))
-            spent = spent + loop.time() - began
-            retry_after = _retry_after(headers)
-            attempt.retry_state.set_result(status)  # tenacity would keep an exception, and so the body, alive
-        raise ApiUnavailableError(f"{METHODS[verb]} {path}: {problem}")
+            await asyncio.sleep(tries.pause_after(status, headers, answer, loop.time() - began))
 
     async def _try(self, verb: str, url: str, body: Body, form: _Form, seconds: float) -> Response:
         try:
@@ -337,30 +217,25 @@ class KubeClient:
                 response = await self._send(verb, url, body, form)
                 status, _, _ = response
                 if status == HTTPStatus.UNAUTHORIZED:  # the credentials may have expired
-                    if not self._has_own_session:
-                        await self._login.renew()
                     return await self._send(verb, url, body, form)
                 return response
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             metrics.REQUESTS.labels(verb, "none").inc()
-            return 0, {}, {"message": f"{type(error).__name__}: {error}" if str(error) else ""}
+            return retries.NO_ANSWER, {}, {"message": f"{type(error).__name__}: {error}" if str(error) else ""}
 
     async def _send(self, verb: str, url: str, body: Body, form: _Form) -> Response:
         content = "application/json-patch+json" if verb == "patch" else "application/json"
         headers = {"Accept": form.media_type, "Content-Type": content, "User-Agent": "fedjob-operator"}
-        if not self._has_own_session:
-            headers |= await self._login.authorization()
-        elif self._client.rest_client.pool_manager is None:  # a session needs the running loop
-            self._client.rest_client.pool_manager = self._login.open_session()
+        if self._session is None:  # a session needs the running loop
+            self._session = open_session(self._login)
         # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-        response = await self._client.call_api(
-            METHODS[verb], url, header_params=headers, body=body, _request_timeout=timeout
-        )
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=retries.CONNECT_SECONDS)
+        data = None if body is None else json.dumps(body)
+        response = await self._session.request(METHODS[verb], url, headers=headers, data=data, timeout=timeout)
         try:
-            raw = await response.read()  # type: ignore[no-untyped-call] # as above
+            raw = await response.read()
         finally:
-            response.response.close()  # after a complete body the connection is in the pool already
+            response.close()  # after a complete body the connection is in the pool already
         metrics.REQUESTS.labels(verb, str(response.status)).inc()
         return response.status, response.headers, _document(raw, form.levels)
 
@@ -371,9 +246,3 @@ def _document(raw: bytes | None, levels: int) -> Document:
         return as_object(json.loads(cut(raw or b"{}", levels)))  # `cut` removes what is nested too deeply
     except ValueError:
         return {}
-
-
-def _retry_after(headers: Mapping[str, Any]) -> float:
-    """Return the seconds in ``Retry-After``; 0 if it is missing, a date, or has more than five digits."""
-    value = str(headers.get("Retry-After", ""))
-    return float(value) if value.isascii() and value.isdigit() and len(value) < 6 else 0.0

@@ -6,7 +6,6 @@ from typing import Final
 
 import aiohttp
 
-from fedjob_operator._adapters.kube.client import TRY_SECONDS, Login
 from fedjob_operator._adapters.kube.documents import PODS, JobKey
 from fedjob_operator._adapters.kube.pod_view import one_line
 from fedjob_operator._api.status_pods import MAX_LOG
@@ -14,6 +13,9 @@ from fedjob_operator._build.names import container_name
 from fedjob_operator._core.state.clients import pod_name
 from fedjob_operator._core.state.observed import PodLog, PodRole, PodView
 from fedjob_operator._ports import CallError
+from fedjob_protocol._kubernetes.login import Login
+from fedjob_protocol._kubernetes.retries import TRY_SECONDS
+from fedjob_protocol._kubernetes.session import open_session
 from fedjob_protocol._user_code.packages.lock import MAX_LOCK
 from fedjob_protocol.wire import printable_lines
 
@@ -46,7 +48,7 @@ async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
     try:
         async with (
             asyncio.timeout(TRY_SECONDS),
-            login.open_session() as session,
+            open_session(login) as session,
             session.get(url, params=query, allow_redirects=False) as response,
         ):
             async for block in response.content.iter_any():

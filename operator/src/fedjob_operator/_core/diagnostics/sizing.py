@@ -9,7 +9,6 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from fedjob_operator._api.quantities import bytes_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import ModelSize
@@ -22,6 +21,7 @@ from fedjob_operator._core.state.observed import Observed, PodRole, PodView
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensor_description import ModelDescription
+from fedjob_protocol._runtime.quantities import amount
 from fedjob_protocol.aggregator_api import RoundRecord, RoundView
 
 SMALL_MODEL_BYTES: Final = 16 << 20
@@ -105,7 +105,7 @@ def _with_size(context: Context, status: FederatedJobStatus, size: ModelSize) ->
 def _small_volume(job: FederatedJob, size: ModelSize, need: Need) -> str | None:
     storage = job.spec.aggregator.storage
     has_existing_volume = bool(storage.claim_name or storage.continue_from)  # the spec does not tell its size
-    if has_existing_volume or need.least <= (bytes_of(storage.size) or math.inf):
+    if has_existing_volume or need.least <= (amount(storage.size) or math.inf):
         return None
     return (
         f"{_model(size)} needs a volume of {_quantity(need.ample)}, but spec.aggregator.storage.size is "
@@ -117,7 +117,7 @@ def _small_state_volume(spec: FederatedJobSpec, size: ModelSize) -> str | None:
     state = spec.client_state  # without it, these volumes are as large as the aggregator's
     has_own_claims = any(group.volume_claim_templates for group in spec.client_groups)
     need = masking_volume(spec, size)
-    if state is None or not state.persistent or has_own_claims or need.least <= (bytes_of(state.size) or math.inf):
+    if state is None or not state.persistent or has_own_claims or need.least <= (amount(state.size) or math.inf):
         return None
     return (
         f"masking {_model(size)} needs {_quantity(need.ample)} at each client, but spec.clientState.size is "
@@ -142,7 +142,7 @@ def _small_memory(context: Context, size: ModelSize, needed: Needs) -> str | Non
 
 
 def _is_below(pod: PodView, need: Need) -> bool:
-    return pod.memory_limit is not None and (bytes_of(pod.memory_limit) or math.inf) < need.least
+    return pod.memory_limit is not None and (amount(pod.memory_limit) or math.inf) < need.least
 
 
 def _model(size: ModelSize) -> str:
