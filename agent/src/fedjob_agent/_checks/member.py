@@ -14,7 +14,7 @@ from typing import Final
 from fedjob_agent._checks.channels import channel_lines
 from fedjob_agent._checks.spending import Plan, read_plan, spending
 from fedjob_agent._member.sends import evaluation_refusal, permitted_facts
-from fedjob_client._datasets.downloads import local_data
+from fedjob_agent._member.workload import guard_part
 from fedjob_client._files.folders import has_own_code, in_copy, site_workspace, trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.job_policy import trains_in_pod
@@ -23,23 +23,15 @@ from fedjob_client._policy.records import record_demand
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.training import announced_examples
-from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.settings import Settings
-from fedjob_client.trainer import ClientContext, EvalConfig, Trainer
+from fedjob_client.trainer import EvalConfig, Trainer
 from fedjob_protocol._codes.routes import SERVER_URL
 from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policy_of
-from fedjob_protocol._privacy.settings import Privacy, PrivacyUnit
+from fedjob_protocol._privacy.settings import PrivacyUnit
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.config import ClientConfig, Device
-from fedjob_workloads._tables.checks.rehearsal import rehearse
-from fedjob_workloads._tables.checks.survey_lines import summary_lines
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.site.statistics import summarise
-from fedjob_workloads._tables.site.workload import trainer_part_of
-from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 NOT_TRIED: Final = "The job was not tried, since its trainer or algorithm runs only in its training pod."
 
@@ -85,59 +77,30 @@ def _state_from(folder: Path, state: Callable[[], Path]) -> Path:
 def _tried(
     site: SitePolicy, config: ClientConfig, manifest: Path | Plan | None, state: Callable[[], Path]
 ) -> list[str]:
-    workload = trainer_part_of(config)
+    guard = guard_part()
     # A workload may replace this check with its own, before or after the job is loaded.
-    if (lines := workload.check_unloaded(site, config, state)) is not None:
+    if (lines := guard.check_unloaded(site, config, state)) is not None:
         return lines
 
     as_member = Settings(site=site, server_urls=(SERVER_URL,))  # no connection is opened
     job = load_job(config, as_member)
     trainer = job.trainer
     fingerprints = list(_fingerprint_lines(job))
-    guard_rows(site, config, job.context, trainer, state(), is_trial=True)
-    if (lines := workload.check_loaded(config, trainer)) is not None:
+    guard.guard_rows(site, config, job.context, trainer, state(), is_trial=True)
+    if (lines := guard.check_loaded(config, trainer)) is not None:
         return lines
 
-    if config.privacy is None:
-        if isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
-            trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))  # raises if the held-out rows do not fit
-        lines = list(_plain_lines(config, trainer, rehearse(trainer)))
-    else:
-        noise = check_support(job)  # the settings of differential privacy, if the job has it
-        lines = list(_private_lines(config, config.privacy, trainer))
-        if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
-            examples = announced_examples(trainer) or 0
-            plan = manifest if isinstance(manifest, Plan) else read_plan(manifest, config.group)
-            budget_rule = record_demand(config)
-            site_budget = (budget_rule, state()) if budget_rule else None
-            lines += spending(plan, noise, examples, site_budget)
+    noise = check_support(job) if config.privacy else None  # the settings of differential privacy, if the job has it
+    if config.privacy is None and isinstance(trainer, BuiltinTrainer) and len(trainer.dataset.test):
+        trainer.evaluate(trainer.init(config.seed), EvalConfig(round=0))  # raises if the held-out rows do not fit
+    lines = [*guard.survey_lines(config, trainer), *round_lines(config, trainer)]
+    if manifest is not None and noise is not None and noise.unit is PrivacyUnit.RECORD:
+        examples = announced_examples(trainer) or 0
+        plan = manifest if isinstance(manifest, Plan) else read_plan(manifest, config.group)
+        budget_rule = record_demand(config)
+        site_budget = (budget_rule, state()) if budget_rule else None
+        lines += spending(plan, noise, examples, site_budget)
     return [*lines, *fingerprints]
-
-
-def surveyed_examples(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> ExampleTrainer:
-    """Read a job's images or texts under the site's rules, without creating its model; raise `ClientError`."""
-    assert site.statistics is not None
-    config = config.model_copy(update={"data": local_data(config.data)})
-    context = ClientContext(
-        index=config.index,
-        name=config.name,
-        group=config.group,
-        seed=config.seed,
-        model=config.model,
-        data=config.data,
-        is_member=True,
-        disclosure=site.statistics,
-    )
-    trainer = ExampleTrainer(config, context, BuiltinTrainer.from_context, site.statistics)
-    guard_rows(site, config, context, trainer, state(), is_trial=True)
-    return trainer
-
-
-def example_lines(config: ClientConfig, trainer: ExampleTrainer) -> Iterator[str]:
-    """Return the site's values for a training on the result of `surveyed_examples`."""
-    if config.privacy is None:
-        return _plain_lines(config, trainer, trainer.summary(Question()))
-    return _private_lines(config, config.privacy, trainer)
 
 
 def _fingerprint_lines(job: Loaded) -> Iterator[str]:
@@ -156,26 +119,10 @@ def _fingerprint_lines(job: Loaded) -> Iterator[str]:
         yield "sent of the base model: a sketch of 16 sums"
 
 
-def _plain_lines(config: ClientConfig, trainer: Trainer, summary: SiteSummary | None) -> Iterator[str]:
-    """Yield the values of a job without masks or noise; ``summary`` is its answer to the survey, if it has one."""
-    if summary is not None:
-        yield "sent before round 1:"
-        yield from summary_lines(summary)
-    yield from _algorithm_lines(config, trainer)
-
-
-def _private_lines(config: ClientConfig, privacy: Privacy, trainer: Trainer) -> Iterator[str]:
-    """Yield the values of a job with secure aggregation or differential privacy."""
-    if (table := table_of(trainer)) is not None:
-        use = "not sent" if privacy.differential else "sent only as parts of sums"
-        yield f"this site's own figures, which are {use}:"
-        yield from summary_lines(summarise(table.site, Question(), table.limits))
-    yield from _algorithm_lines(config, trainer)
-    if refusal := evaluation_refusal(config):
-        yield f"an evaluation would be refused: {refusal}"
-
-
-def _algorithm_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
+def round_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
+    """Yield what the site sends after the survey."""
     if config.traits.has_site_code:
         yield "sent in each round:"
         yield from (f"  {line}" for line in channel_lines(config, trainer))
+    if config.privacy is not None and (refusal := evaluation_refusal(config)):
+        yield f"an evaluation would be refused: {refusal}"

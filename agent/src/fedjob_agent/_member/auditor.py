@@ -15,11 +15,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob_agent._member.sends import permitted_facts
+from fedjob_agent._member.workload import guard_part
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
 from fedjob_agent._state.audit import ROW_COUNT, AuditLog, Entry
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._policy.examples import TEXT_COLUMNS
-from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy
@@ -30,10 +29,7 @@ from fedjob_protocol._policy.what_leaves import caveats, what_leaves
 from fedjob_protocol._policy.workload import policies_of, policy_of
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol._statistics.screening import hides_rows
-from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.site.trainer import awaits_clearance
-from fedjob_workloads._tables.site.workload import trainer_part_of
 
 NO_JOB: Final = "-"
 MAX_REPEATED_COLUMNS: Final = 100
@@ -102,38 +98,11 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     analysis.update(policy_of(asked).audited_choices(asked.model, loaded.config.model))
     if loaded.provenance and loaded.provenance.told.code:  # the fingerprints of the job's code
         analysis["code"] = loaded.provenance.told.code
-
-    if loaded.table is not None and awaits_clearance(loaded.table):  # the table is closed, so go by the job
-        offer = loaded.table.table_source.offer
-        if offer and offer.strict.offered:
-            subject["columns"] = sorted(filter(column_filter(asked), offer.strict.offered))
-        return subject
-    workload_columns = trainer_part_of(asked).audited_columns(loaded.trainer)
-    if workload_columns is not None:
-        subject["columns"] = workload_columns
-        analysis["namedOnly"] = _named_only(loaded)
-        return subject
-
-    if (label := data.parameters.get("label")) is not None:
+    if loaded.table is not None:
+        guard_part().name_columns(subject, asked, loaded.table)
+    elif (label := data.parameters.get("label")) is not None:
         subject["outcome"] = str(label)
-    has_images_or_texts = loaded.examples is not None
-    if has_images_or_texts:
-        text_columns = [str(data.parameters[key]) for key in TEXT_COLUMNS if key in data.parameters]
-        subject["columns"] = text_columns or None
-    elif loaded.table is not None:
-        table = loaded.table.site
-        subject["columns"] = [column.key for column in table.features if column.kind not in UNUSABLE]
-        subject["outcome"] = table.design.label
-        analysis["design"] = table.design.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-        analysis["namedOnly"] = _named_only(loaded)
     return subject
-
-
-def _named_only(loaded: Loaded) -> list[str]:
-    """Return the columns of which the server learns only the name and the kind, such as dates and identifiers."""
-    if loaded.table is None:
-        return []
-    return [column.key for column in loaded.table.site.features if column.kind in UNUSABLE]
 
 
 def _refreshed(subject: dict[str, Any], loaded: Loaded) -> dict[str, Any]:
@@ -161,8 +130,7 @@ def _outputs(about: Outgoing, loaded: Loaded, consents: Consents) -> list[str]:
     if not has_figures or not (about.task == "analyse" or about.purpose in workload.statistics):
         return outputs
     table = table_of(loaded.current_trainer)
-    gate = table.site.gate if table and not awaits_clearance(table) else None
-    passed = gate.passed(about.purpose or about.round or 0) if gate else None
+    passed = guard_part().passed_outputs(table, about) if table else None
     return [*outputs, *(workload.sent(config, consents) if passed is None else passed)]
 
 

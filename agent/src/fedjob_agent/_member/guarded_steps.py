@@ -38,7 +38,7 @@ class GuardedSteps(Steps):
 
     async def _released(self, view: PartyView) -> PartyView:
         """Return a masked input or a seed, or else the refusal of the project's gate to let it leave."""
-        if self.guard.gate is None or not view.is_masked:
+        if not view.is_masked:
             return view
         try:
             await asyncio.to_thread(self.guard.gate.release, view.sum.purpose)
@@ -94,12 +94,10 @@ class GuardedWork(Work):
         return replace(respondent, answer=answer)
 
     def _admit(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> None:
-        if self._guard.gate:
-            self._guard.gate.admit(task)
+        self._guard.gate.admit(task)
         self._guard.check_model(job.trainer, task, model)
         self._guard.pending_rows.commit()
 
     def _check_cohort(self) -> None:
         """Keep an answer back if a patient has withdrawn from the project while it was computed."""
-        if self._guard.gate:
-            self._guard.gate.check_cohort()
+        self._guard.gate.check_cohort()

@@ -15,11 +15,13 @@ from filelock import FileLock, Timeout
 from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
 from fedjob_agent._member.refusal_reporter import JobInUseError
 from fedjob_agent._member.task_history import TaskHistory
+from fedjob_agent._member.workload import Gate, guard_part
 from fedjob_client._files.folders import enter_workspace
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_code import code_files, write_files
 from fedjob_client._policy.mandate import Mandate
+from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.wrappers import table_of
@@ -33,8 +35,6 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import printable
-from fedjob_workloads._tables.project.gate import ProjectGate
-from fedjob_workloads._tables.strict.pending_rows import PendingRows
 
 MAX_PROBLEM: Final = 600
 """The most characters of a difference that a refusal quotes."""
@@ -53,7 +53,7 @@ class MandateGuard:
         self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)
         self.pending_rows = PendingRows()
         """The job's rows. They enter the site's history of used rows only with the first task."""
-        self.gate = ProjectGate(mandate, state_dir) if mandate.project else None
+        self.gate = guard_part().project_gate(mandate, state_dir) if mandate.project else Gate()
         """In a project: holds back all sums until the sites have accepted the analysis."""
         self._code_folder: str | None = None
         self._last_refusal: str | None = None
@@ -86,8 +86,7 @@ class MandateGuard:
     def watch(self, loaded: Loaded) -> None:
         """Become the guard of a job that has been loaded."""
         loaded.check_preparation = self.check_preparation
-        if self.gate:
-            self.gate.watch(loaded)
+        self.gate.watch(loaded)
 
     def close(self) -> None:
         """Let another member take the job's id."""
@@ -111,11 +110,10 @@ class MandateGuard:
         table = table_of(trainer)
         if preparation is None or table is None:
             return
-        if self.gate:
-            self.gate.open_for_model()
+        self.gate.open_for_model()
         is_new = preparation != table.preparation
         if is_new:
-            _refuse(preparation_problems(self._mandate, preparation, table.site.design))
+            _refuse(preparation_problems(self._mandate, preparation, table.design))
 
     def check_model(self, trainer: Trainer, task: StepTask, model: LoadedModel | None) -> None:
         """Raise `RefusedError` unless the fetched model of a step fits the analysis."""

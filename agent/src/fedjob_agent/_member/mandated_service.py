@@ -102,7 +102,7 @@ class MandatedService(MemberService):
         if config.traits.trains:
             return super()._load(config)
         self.guard.pending_rows.writes.clear()  # of an earlier try, which has failed
-        loaded = JobLoader(config, self.settings, _make_history=self.guard.pending_rows.history).load(config)
+        loaded = JobLoader(config, self.settings, pending=self.guard.pending_rows).load(config)
         admit(loaded, may_create_ledger=True)
         return loaded
 

@@ -26,6 +26,7 @@ from typing_extensions import override
 from fedjob_agent._policy.data_files import data_version
 from fedjob_agent._policy.member_refusal import RETRY_TIME, MemberRefusal, refusal_basis, write_refusal
 from fedjob_agent._policy.member_wait import store_wait
+from fedjob_agent._projects.workload import cohorts_part
 from fedjob_client._files.folders import has_own_code, site_workspace
 from fedjob_client._gpu import requested_gpus
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
@@ -57,11 +58,12 @@ MEMBER_MODULES: Final = (
     *CLIENT_MODULES,
     "fedjob_agent._commands.program",
     "fedjob_agent._member.app",
-    "fedjob_workloads._tables.reading.preloaded",
+    *cohorts_part().member_modules,
     "cryptography.hazmat.backends.openssl",
     "encodings.cp437",
     "encodings.utf_8_sig",
     *modules_of_part("policy"),
+    *modules_of_part("guard"),
 )
 """The modules that every member of a project imports."""
 MANDATE_FILE: Final = "mandate.json"

@@ -5,6 +5,7 @@ object ``PREDICT`` in its ``predict.py``; for `fedjob-client export --format`, w
 ``site_export.py``. Both run at the site alone: they send nothing, and must import or open nothing that the job names.
 """
 
+# ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,14 +13,12 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._program.service import load_job
+from fedjob_client._policy.refusal import TABLES
 from fedjob_client.errors import DataError, SettingsError
-from fedjob_client.settings import Settings
-from fedjob_protocol._registry.workloads import all_parts, part_of_job
-from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table
+from fedjob_protocol._registry.workloads import all_parts, is_installed, part_of_job
+from fedjob_protocol._storage.prediction_table import PredictedColumns
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig, DataConfig, ModelConfig
-from fedjob_workloads._tables.site.prediction import predict_rows, read_rows
 
 Predictions: TypeAlias = tuple[Iterator[list[Any]], list[str]]
 """The lines of a table of predictions, beginning with its header, and notes on the inputs."""
@@ -38,7 +37,7 @@ class ReceivedModel:
 
 
 class WorkloadPredict:
-    """A workload's way to apply its models at a site. These defaults apply a model of tables."""
+    """A workload's way to apply its models at a site. Tables answer for the models of no other workload."""
 
     predicts_from_report: ClassVar[bool] = False
     """True if the model is in a job's report, so that `report_predictions` applies it in place of `predictions`."""
@@ -52,26 +51,17 @@ class WorkloadPredict:
     def check_has_model(self, report: Path) -> None:
         """Raise `SettingsError` if the workload's jobs give no model, but only the ``report``."""
 
-    def served_model(self, job: ClientConfig, policy: SitePolicy) -> ModelConfig:  # noqa: ARG002
+    def served_model(self, job: ClientConfig, policy: SitePolicy) -> ModelConfig:
         """Return the settings with which the model is loaded; raise `ClientError` if the policy forbids that."""
         return job.model
 
-    def served_data(self, job: ClientConfig) -> DataConfig:  # noqa: ARG002
+    def served_data(self, job: ClientConfig) -> DataConfig:
         """Return the kind of data that the loaded model takes. It has no path."""
         return DataConfig(name=TABLE)
 
     def predictions(self, model: ReceivedModel, path: Path, parameters: Mapping[str, Any]) -> Predictions:
         """Predict for new inputs, read with the data ``parameters`` of the site's policy; raise `ClientError`."""
-        content = file_content(path)
-        loaded = load_job(model.serving, Settings())
-        trainer = loaded.table
-        if trainer is None or loaded.model is None or loaded.model.preparation is None:
-            raise SettingsError(f"the model was not trained on tables; load {model.origin} in your own program")
-        preparation = loaded.model.preparation  # how the job has turned the columns into the model's inputs
-        trainer.prepare(preparation)
-        rows = read_rows(None, {path.name: content}, parameters, preparation)
-        answer = predict_rows(trainer, loaded.model.params, rows)
-        return prediction_table(answer, model.class_names), answer.get("notes", [])
+        raise SettingsError(f"the model was not trained on tables; load {model.origin} in your own program")
 
 
 def file_content(path: Path) -> bytes:
@@ -111,7 +101,8 @@ class WorkloadSiteExport:
 def predict_of(job: ClientConfig) -> WorkloadPredict:
     """Return the part that applies a job's model."""
     built_in_model = None if job.trainer else job.model.name
-    return part_of_job("predict", WorkloadPredict, built_in_model, job.site_algorithm.name)
+    data = TABLE if is_installed(TABLES) else None  # the job has the site's name for its data
+    return part_of_job("predict", WorkloadPredict, built_in_model, job.site_algorithm.name, data)
 
 
 def site_formats() -> dict[str, ModelWriter]:

@@ -7,6 +7,7 @@ raise `ClientError`. Only those for a steward's screen may import NumPy.
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
 from collections.abc import Sequence
 from pathlib import Path
+from typing import ClassVar
 
 from fedjob_agent._dialog.screen import Section
 from fedjob_agent._state.folder import AgentFolder
@@ -15,11 +16,14 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.refusal import lacking_tables
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._registry.workloads import all_parts
+from fedjob_protocol._registry.workloads import installed_part
 
 
 class WorkloadCohorts:
     """Makes the cohorts of projects, and removes patients from them."""
+
+    member_modules: ClassVar[tuple[str, ...]] = ()
+    """The modules with which a member reads a cohort. The agent has them imported before it forks one."""
 
     def freeze(self, policy: SitePolicy, project: Project, folder: Path, state_dir: Path) -> CohortState:
         """Make or amend the cohort in a project's folder. A refusal changes nothing."""
@@ -50,4 +54,4 @@ class WorkloadCohorts:
 
 def cohorts_part() -> WorkloadCohorts:
     """Return the installed part, or else the defaults."""
-    return next(iter(all_parts("cohorts", WorkloadCohorts)), WorkloadCohorts())
+    return installed_part("cohorts", WorkloadCohorts)

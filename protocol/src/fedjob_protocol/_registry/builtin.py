@@ -734,9 +734,11 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
         "files": "fedjob_workloads._tables.files:FILES",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",
+        "guard": "fedjob_workloads._tables.guard:GUARD",
         "offer": "fedjob_workloads._tables.offer:OFFER",
         "cohorts": "fedjob_workloads._tables.cohorts:COHORTS",
         "report": "fedjob_workloads._tables.report:REPORT",
+        "predict": "fedjob_workloads._tables.predict:PREDICT",
     },
     "trees": {
         "rules": "fedjob_workloads._trees.rules:RULES",

@@ -9,10 +9,10 @@ import pytest
 
 from fedjob_agent._checks.member import disclosures
 from fedjob_client._policy.admission import permitted
+from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client._program.loading import JobLoader
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
-from fedjob_workloads._tables.strict.pending_rows import PendingRows
 from fedjob_workloads._tables.strict.studies import FILE
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, study
 
@@ -128,7 +128,7 @@ def test_a_check_and_a_study_without_a_task_use_up_nothing(tmp_path):
     settings = Settings(site=member.site, server_urls=("http://127.0.0.1",), state_dir=member.state)
     disclosures(member.site, above, state=lambda: member.state)
     waiting = PendingRows()
-    JobLoader(above, settings, _make_history=waiting.history).load(above)
+    JobLoader(above, settings, pending=waiting).load(above)
 
     assert member.answer("marker ~ 1", subset=BELOW) == ACCEPTED
     with pytest.raises(RefusedError, match=COMBINED):

@@ -19,6 +19,7 @@ from fedjob_workloads._tables.strict.migration import enter_earlier_studies
 class TableCohorts(WorkloadCohorts):
     """Leaves the changes of rows to a child process."""
 
+    member_modules = ("fedjob_workloads._tables.reading.preloaded",)
     freeze = staticmethod(changes.freeze)
     forget = staticmethod(forgetting.forget)
     finish_withdrawals = staticmethod(changes.finish_withdrawals)

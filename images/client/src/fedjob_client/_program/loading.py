@@ -9,18 +9,20 @@ from collections.abc import Callable
 
 from typing_extensions import override
 
+from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.model_signature import MeaningTracker
+from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client._program.backend import job_backend
+from fedjob_client._program.row_guard import RowGuard
 from fedjob_client._training.personal import Store, given_layers
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
+from fedjob_protocol._registry.workloads import installed_part
 from fedjob_protocol.config import ClientConfig, Role
-from fedjob_workloads._tables.strict.history import RowHistory
-from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 
 class JobLoader(TrainerLoader):
@@ -32,9 +34,9 @@ class JobLoader(TrainerLoader):
         settings: Settings,
         shared_data: SharedData | None = None,
         *,
-        _make_history: Callable[..., RowHistory] = RowHistory,
+        pending: PendingRows | None = None,
     ) -> None:
-        self._make_history = _make_history
+        self._pending = pending
         super().__init__(config, settings, shared_data)
         if config.model_file is None and config.role is Role.SERVER:
             from fedjob_client._program.served_model import model_to_serve  # noqa: PLC0415 - imports aiohttp
@@ -47,9 +49,10 @@ class JobLoader(TrainerLoader):
     ) -> Trainer:
         """Create the trainer, and check the rows that it has read."""
         trainer = super()._make(config, context, make_for)
-        site = self._settings.site
-        folder = self._settings.state_dir
-        guard_rows(site, config, context, trainer, folder, is_trial=False, make_history=self._make_history)
+        if offer_of(config.data) is not None:  # other jobs start faster without the part
+            guard = installed_part("guard", RowGuard)
+            settings = self._settings
+            guard.guard_rows(settings.site, config, context, trainer, settings.state_dir, pending=self._pending)
         if table_of(trainer) is not None:
             job_backend(config, trainer)  # tries the GPU, which takes too long for the first request
         return trainer

@@ -19,7 +19,7 @@ from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import Question, SiteSummary
+from fedjob_protocol._tables.summary import Design, Question, SiteSummary
 from fedjob_protocol.algorithms._site import Rows
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Answer, Message
@@ -71,6 +71,11 @@ class SurveyedTrainer(Trainer, ABC):
     @abstractmethod
     def clearance(self) -> Clearance | None:
         """The terms on which the sites of a project have accepted the job."""
+
+    @property
+    @abstractmethod
+    def design(self) -> Design:
+        """The settings of the data, from the job's parameters and the site's own."""
 
     @abstractmethod
     def weight(self, rows: int) -> int:

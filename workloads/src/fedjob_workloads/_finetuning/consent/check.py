@@ -8,16 +8,23 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import cast
 
-from fedjob_agent._checks.member import example_lines, surveyed_examples
+from fedjob_agent._checks.member import round_lines
+from fedjob_client._datasets.downloads import local_data
 from fedjob_client._differential.support import check_settings
 from fedjob_client._policy.job_policy import trains_in_pod
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client.builtin import BuiltinTrainer
+from fedjob_client.trainer import ClientContext
 from fedjob_protocol._registry.builtin import MODELS
+from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_workloads._finetuning.consent.description import tuning_in_words
 from fedjob_workloads._finetuning.declaration import PretrainedParameters
 from fedjob_workloads._finetuning.trainers import libraries
 from fedjob_workloads._finetuning.trainers.bases import verified
+from fedjob_workloads._tables.checks.site_check import survey_lines
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 
 def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str]:
@@ -26,12 +33,32 @@ def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path
         libraries.require(libraries.TRAINING, f"model {config.model.name}")
     if config.privacy and config.privacy.differential:
         check_settings(config, config.privacy.differential.unit)
-    trainer = surveyed_examples(site, config, state)  # reads the examples, but creates no model
+    trainer = _surveyed_examples(site, config, state)
     return [
         *_base_lines(site, config.model),
         "sent of the base model: a hash of its digest",
-        *example_lines(config, trainer),
+        *survey_lines(config, trainer, lambda table: table.summary(Question())),
+        *round_lines(config, trainer),
     ]
+
+
+def _surveyed_examples(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> ExampleTrainer:
+    """Read a job's images or texts under the site's rules, without creating its model; raise `ClientError`."""
+    assert site.statistics is not None
+    config = config.model_copy(update={"data": local_data(config.data)})
+    context = ClientContext(
+        index=config.index,
+        name=config.name,
+        group=config.group,
+        seed=config.seed,
+        model=config.model,
+        data=config.data,
+        is_member=True,
+        disclosure=site.statistics,
+    )
+    trainer = ExampleTrainer(config, context, BuiltinTrainer.from_context, site.statistics)
+    guard_rows(site, config, context, trainer, state(), is_trial=True)
+    return trainer
 
 
 def _base_lines(site: SitePolicy, model: ModelConfig) -> Iterator[str]:

@@ -10,6 +10,9 @@ In either case, nothing leaves once the cohort has changed.
 
 from pathlib import Path
 
+from typing_extensions import override
+
+from fedjob_agent._member.workload import Gate
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.cohort_state import check_cohort
 from fedjob_client._policy.mandate import Mandate
@@ -22,8 +25,8 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_workloads._tables.project.screening import SiteScreening
 
 
-class ProjectGate:
-    """The gate of one job. Its methods use the disk, and raise `ClientError`."""
+class ProjectGate(Gate):
+    """The gate of one job. Its methods use the disk."""
 
     def __init__(self, mandate: Mandate, state_dir: Path) -> None:
         assert mandate.project is not None
@@ -32,14 +35,14 @@ class ProjectGate:
         self._state_dir = state_dir
         self._screening: SiteScreening | None = None
 
+    @override
     def watch(self, loaded: Loaded) -> None:
-        """Let a loaded job take part in the screening, if it has one."""
         if is_screened(loaded.config.project, loaded.config.privacy):
             self._screening = SiteScreening(self._mandate, self._state_dir, loaded)
             loaded.screener = self._screening
 
+    @override
     def admit(self, task: StepTask) -> None:
-        """Refuse a task whose time has not come, and open the table for any other."""
         self.check_cohort()
         if self._screening is None:
             if len(self._project.document.sites) >= MIN_PARTIES:
@@ -50,17 +53,17 @@ class ProjectGate:
         elif task.purpose not in SCREENING_PURPOSES:
             self._screening.open_committed()
 
+    @override
     def open_for_model(self) -> None:
-        """Open the table before a model encodes it, which after a restart precedes `admit`."""
         if self._screening is not None:
             self._screening.open_committed()
 
+    @override
     def release(self, purpose: Purpose) -> None:
-        """Let a masked input or a seed leave. Call this after the signatures of its roster are verified."""
         if self._screening is not None and purpose is Purpose.SURVEY:
             self._screening.commit()
         self.check_cohort()
 
+    @override
     def check_cohort(self) -> None:
-        """Refuse to go on with rows that are no longer the project's."""
         check_cohort(self._project.folder, self._project.cohort)

@@ -35,7 +35,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.clearance import Clearance
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import TABLE, Outcome, Question, SiteSummary
+from fedjob_protocol._tables.summary import TABLE, Design, Outcome, Question, SiteSummary
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig, Device, Role
 from fedjob_protocol.wire import Answer, Message
@@ -180,6 +180,11 @@ class TableTrainer(SurveyedTrainer):
     @override
     def clearance(self) -> Clearance | None:
         return self.table_source.clearance
+
+    @property
+    @override
+    def design(self) -> Design:
+        return self.site.design
 
     @override
     def weight(self, rows: int) -> int:

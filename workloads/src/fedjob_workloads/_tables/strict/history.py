@@ -27,7 +27,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import chain
 from pathlib import Path
@@ -37,6 +37,7 @@ import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import StrictTerms
+from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit
@@ -154,6 +155,8 @@ class RowHistory:
     limits: Disclosure
     is_trial: bool = False
     """True to compare only, and store nothing."""
+    pending: PendingRows | None = None
+    """If set, nothing is stored before that is committed."""
     project: ProjectUse | None = None
     continues_jobs: bool = False
     """True in a project of two sites that has sent sums. Its analyses are stored like ordinary jobs."""
@@ -164,6 +167,11 @@ class RowHistory:
 
     def use(self, file: WholeFile, sets: Sequence[RowSet], study: OwnStudy | None = None) -> None:
         """Store a job's sets and study durably. Raise `RefusedError` if earlier jobs forbid it, or storing fails."""
+        if self.pending and not self.pending.is_committed:
+            immediate = replace(self, pending=None)
+            replace(immediate, is_trial=True).use(file, sets, study)
+            self.pending.writes.append(partial(immediate.use, file, sets, study))
+            return
         if self.is_trial and not (self.folder / FILE).exists():
             return
         with self._transaction() as database:

@@ -6,7 +6,6 @@ created a job's trainer. A *trial* compares with the history, but adds nothing.
 """
 
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -16,6 +15,7 @@ from fedjob_client._datasets.offer import Offer, offer_of
 from fedjob_client._policy.cohort_state import definition_of
 from fedjob_client._policy.job_policy import demands_secure_sums, mandate_of
 from fedjob_client._policy.offers import CSV
+from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client._policy.policy import Allowance, SiteData, SitePolicy, query_of
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client._policy.records import record_demand
@@ -50,8 +50,8 @@ def guard_rows(
     trainer: Trainer,
     folder: Path | None,
     *,
-    is_trial: bool,
-    make_history: Callable[..., RowHistory] = RowHistory,
+    is_trial: bool = False,
+    pending: PendingRows | None = None,
 ) -> None:
     """Check a job's rows, and add them to the history in a state folder; raise `ClientError`."""
     offer = offer_of(config.data)  # the site's conditions for these data
@@ -65,12 +65,13 @@ def guard_rows(
     if folder is not None:
         mandate = mandate_of(site)
         project = mandate.project if mandate else None
-        history = make_history(
+        history = RowHistory(
             folder=folder,
             job=config.job_name,
             terms=offer.strict,
             limits=limits,
             is_trial=is_trial,
+            pending=pending,
             continues_jobs=bool(project and ProjectHistory(project.folder).read().has_plain_sums),
             marks=_marks(site, offer.strict.data),
             cohort=cohort_conditions(definition_of(project.document)) if project else (),
