@@ -6,14 +6,16 @@ from typing import Any, Final
 
 from fedjob._manifest.fields import merged
 from fedjob._manifest.reading import with_layout
-from fedjob_agent._policy.algorithms import check_algorithm
 from fedjob_client._policy.policy import PLAIN_UPDATES, Required, SecureRule, SitePolicy
+from fedjob_client._policy.refusal import refuse
+from fedjob_client._policy.terms import site_terms
 from fedjob_client.errors import RefusedError
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.rules import unsupported_on_cluster
+from fedjob_protocol._policy.method_rules import algorithm_objections
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES, TRAITS
 from fedjob_protocol._registry.model_traits import MODEL_OF_ALGORITHM
@@ -128,7 +130,8 @@ def _refusal(strategy: dict[str, Any], *features: str) -> str | None:
         demand = Required(secure_aggregation=SecureRule.model_construct(parties={}))
         site = SitePolicy.model_construct(algorithms=(PLAIN_UPDATES, strategy["name"]), require=demand)
         try:
-            check_algorithm(site, client_config(with_layout(job), role=PodRole.CLIENT, index=0))
+            config = client_config(with_layout(job), role=PodRole.CLIENT, index=0)
+            refuse(algorithm_objections(config, site_terms(site)))
         except RefusedError as error:
             return str(error)
     return None

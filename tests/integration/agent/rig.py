@@ -115,7 +115,11 @@ class Site:
         output, errors = io.StringIO(), io.StringIO()
         with redirect_stdout(output), redirect_stderr(errors), pytest.raises(SystemExit) as end:
             main([*map(str, arguments), "--state-dir", str(self.state)])
-        assert end.value.code == code, errors.getvalue()
+        exit_code = end.value.code
+        if isinstance(exit_code, str):  # Python prints it, and exits with 1
+            errors.write(f"{exit_code}\n")
+            exit_code = 1
+        assert exit_code == code, errors.getvalue()
         return output.getvalue() + (errors.getvalue() if code else "")
 
     def join(self, *arguments, code=0):

@@ -1,6 +1,6 @@
 """The commands by which a site's people decide on jobs and projects: ``jobs``, ``show``, ``approve``, ``reject``.
 
-They work on the site's state folder. The agent notices each decision there. Every start of the client imports this
+They work on the site's state folder. The agent notices each decision there. Every start of a member imports this
 module, so it imports the work only when a command runs.
 """
 
@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 from cyclopts import App, Parameter
 
 from fedjob_agent._approval.standing_limits import MEANING, read_limits
+from fedjob_agent._dialog.exits import reporting
 from fedjob_agent._dialog.options import FolderOptions
 from fedjob_agent._dialog.terminal import require_consent, say
-from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.wire import printable
 
 if TYPE_CHECKING:
@@ -148,14 +148,11 @@ def _reviewing(options: FolderOptions) -> Iterator["Review"]:
     from fedjob_agent._approval.review import Review
     from fedjob_agent._state.outage import outage_warning
 
-    escape_unencodable_output()
-    try:
+    with reporting():
         folder = options.open()
         if warning := outage_warning(folder):
             sys.stderr.write(f"{printable(warning)}\n")
         yield Review(folder)
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {printable(str(error))}")
 
 
 def _like_job(project: dict[str, Any]) -> dict[str, Any]:

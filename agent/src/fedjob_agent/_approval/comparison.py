@@ -4,20 +4,15 @@ Under secure aggregation, that comparison stays in the site's state folder. ``fe
 its summary, and ``compare`` the whole.
 """
 
-from contextlib import suppress
-
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._dialog.comparison import Comparison
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._baseline.kept import latest_of
-from fedjob_client.errors import RefusedError
 
 
 def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
     """Return the comparison of a job, if the site has kept one."""
-    analysis = None  # the job's settings, as the hub has sent them
-    with suppress(RefusedError):  # this version cannot read them, and so has not run the job
-        analysis = JobStore(folder).analysis(record.notice.uid, record.notice.analysis)
+    analysis = JobStore(folder).current_analysis(record)  # the job's settings, as the hub has sent them
     claims_files_of_another_job = bool(record.clash)
     if claims_files_of_another_job or analysis is None or not analysis.config.keeps_comparison:
         return None

@@ -117,7 +117,7 @@ class JobScreens:
     def _sent(self, record: JobRecord) -> Iterator[str]:
         analysis = self._store.current_analysis(record)
         uids = {record.notice.uid, analysis.config.job_uid} if analysis else {record.notice.uid}
-        outputs = outputs_of_job(self._folder.state_dir / "audit.jsonl", uids)
+        outputs = outputs_of_job(self._folder.audit_file, uids)
         if set(outputs) - {ROW_COUNT}:  # only a study has more, and that alone would seem to be all
             yield "Besides the summary of the columns and the state of the work, the audit log records:"
             yield from (f"- {output}" for output in outputs)

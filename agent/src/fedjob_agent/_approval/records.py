@@ -14,7 +14,14 @@ from typing import Final, Self
 from pydantic import AwareDatetime, Field, ValidationError
 
 from fedjob_agent._policy.data_files import file_version
-from fedjob_agent._state.folder import FORMAT, AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import (
+    FORMAT,
+    AgentFolder,
+    read_content,
+    read_record,
+    reporting_write_errors,
+    write_record,
+)
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.mandate import STATE_PREFIX, Mandate
 from fedjob_client.errors import RefusedError, SettingsError
@@ -23,7 +30,6 @@ from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Decision, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
-from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.archive import digest_of, unpack
 from fedjob_protocol.wire import Answer, Sha256Digest, is_absent
@@ -218,7 +224,7 @@ class JobStore:
 
     def analysis(self, uid: str, digest: str) -> JobScope | None:
         """Return the analysis if it is stored with this digest; raise `RefusedError` if this version cannot read it."""
-        if (content := _content(self._analysis_file(uid, digest))) is None:
+        if (content := read_content(self._analysis_file(uid, digest))) is None:
             return None
         analysis, stored_digest = _parsed(content)
         return analysis if stored_digest == digest else None
@@ -242,20 +248,20 @@ class JobStore:
 
     def has_code(self, uid: str, digest: str) -> bool:
         """Return whether a job's archive is stored with this digest."""
-        archive = _content(self.folder.job_folder(uid) / JobFile.CODE.value)
+        archive = read_content(self.folder.job_folder(uid) / JobFile.CODE.value)
         return archive is not None and digest_of(archive) == digest
 
     def code(self, uid: str, digest: str) -> dict[str, bytes] | None:
         """Return the files of a job's archive with this digest, if that is stored and can be unpacked."""
         for name in (JobFile.CODE.value, _APPROVED_CODE):
             with suppress(ValueError):
-                return unpack(_content(self.folder.job_folder(uid) / name) or b"", digest)
+                return unpack(read_content(self.folder.job_folder(uid) / name) or b"", digest)
         return None
 
     def keep_code(self, uid: str, archive: bytes) -> None:
         """Store a job's archive."""
         file = self.folder.job_folder(uid) / JobFile.CODE.value
-        replaced = _content(file)
+        replaced = read_content(file)
         if replaced and digest_of(replaced) in self._approved_code(uid):
             _store(file.with_name(_APPROVED_CODE), replaced)
         _store(file, archive)
@@ -291,21 +297,10 @@ def _parsed(content: bytes) -> tuple[JobScope, str]:
     return analysis, analysis.digest
 
 
-def _content(file: Path) -> bytes | None:
-    try:
-        return retry_while_busy(file.read_bytes)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise SettingsError(f"{file} cannot be read: {error.strerror}; run this as the user of the agent") from error
-
-
 def _store(file: Path, content: bytes) -> None:
-    try:
-        if _content(file) != content:
+    if read_content(file) != content:
+        with reporting_write_errors(file):
             write_durably(file, [content])
-    except OSError as error:
-        raise SettingsError(f"{file} cannot be written: {error.strerror}; check its disk and permissions") from error
 
 
 def _with_name(records: list[JobRecord], name: str) -> list[JobRecord]:

@@ -4,22 +4,22 @@ NumPy reads its number of threads when it is imported, so a command prepares the
 """
 
 import os
-import sys
 from typing import Annotated
 
 from cyclopts import App
 from cyclopts.types import Directory, ExistingFile
 
 from fedjob_agent._commands.site_options import LedgerOptions, SiteOptions
+from fedjob_agent._dialog.exits import reporting
+from fedjob_agent._dialog.options import state_dir_of
 from fedjob_agent._policy.manifest import UnlistedError, decisions
 from fedjob_client._policy.job_policy import need_of_agent
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import ClientError, SettingsError, explained
+from fedjob_client.errors import ClientError, explained
 from fedjob_client.settings import prepare_environment, state_folder
 from fedjob_protocol._codes.routes import MEMBER_PORT
 from fedjob_protocol._privacy.accountant import ORDERS
 from fedjob_protocol._runtime.options import Port, between
-from fedjob_protocol._runtime.system import escape_unencodable_output
 from fedjob_protocol.config import ClientConfig
 
 
@@ -50,9 +50,8 @@ def check(
     from fedjob_agent._checks.member import disclosures
     from fedjob_client._secure.job import check_own_key
 
-    escape_unencodable_output()
     has_problem = False
-    try:
+    with reporting():
         site = _policy(policy, ledgers)
         if need_of_agent(site):  # the policy has rules that only an agent can apply
             site = policy_to_check(site, ledgers.folder())
@@ -72,8 +71,6 @@ def check(
             if problem is not None:
                 has_problem = True
                 print(f"{group}: refused: {explained(problem)}")
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {error}")
     return int(has_problem)
 
 
@@ -95,23 +92,17 @@ def create_ledger(
     """
     from fedjob_agent._checks.ledgers import created
 
-    escape_unencodable_output()
-    try:
+    with reporting():
         print(created(_policy(policy, ledgers), name, ledgers.folder(), order))
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {error}")
 
 
 def show_ledgers(*, policy: SiteOptions = SiteOptions(), ledgers: LedgerOptions = LedgerOptions()) -> None:
     """Show each dataset's spent budget, by job. Exit code 1 means that a ledger cannot be used."""
     from fedjob_agent._checks.ledgers import shown
 
-    escape_unencodable_output()
-    try:
+    with reporting():
         for line in shown(_policy(policy, ledgers), ledgers.folder()):
             print(line)
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {error}")
 
 
 def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None:
@@ -126,13 +117,8 @@ def key(*, state_dir: Directory | None = None, port: Port = MEMBER_PORT) -> None
     prepare_environment(os.environ)
     from fedjob_client._secure.job import site_identity
 
-    folder = state_dir or state_folder(os.environ, port)
-    try:
-        if folder is None:
-            raise SettingsError("there is no default state directory; name one with --state-dir")
-        print(site_identity(folder).public)
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {error}")
+    with reporting():
+        print(site_identity(state_dir_of(state_dir, port)).public)
 
 
 def _policy(options: SiteOptions, where: LedgerOptions) -> SitePolicy:

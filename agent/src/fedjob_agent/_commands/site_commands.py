@@ -1,6 +1,6 @@
 """The commands of ``fedjob-client`` for a site in a federation: joining, keys, results, and leaving.
 
-They work on the site's state folder, which is all that they share with the running agent. Every start of the client
+They work on the site's state folder, which is all that they share with the running agent. Every start of a member
 imports this module, so each command imports its work only when it runs.
 """
 
@@ -8,19 +8,17 @@ import asyncio
 import os
 import shutil
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
+from fedjob_agent._dialog.exits import reporting
 from fedjob_agent._dialog.options import AgentOptions, DraftOptions, FolderOptions
 from fedjob_agent._dialog.terminal import require_consent, say
-from fedjob_agent._service import EXIT_DISMISSED
-from fedjob_client.errors import ClientError, SettingsError
-from fedjob_protocol._runtime.process import log_to_stderr
-from fedjob_protocol._runtime.system import escape_unencodable_output
+from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import printable
 
 _NOT_FROM_ENV: Final = Parameter(allow_config=False)
@@ -71,7 +69,7 @@ def join(
     def ask_here(_terms: Sequence[str], question: str) -> None:
         require_consent(question, "--yes", is_given=yes)
 
-    with _reporting(options.log_level):
+    with reporting(options.log_level):
         folder = where.find()
         migrate(folder)
         with awaiting_consent(folder) if await_consent and not yes else nullcontext(ask_here) as ask:
@@ -97,7 +95,7 @@ def consent(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions
     """
     from fedjob_agent._joining.awaited_consent import give_consent
 
-    with _reporting():
+    with reporting("INFO"):
         give_consent(where.find(), is_given=yes)
 
 
@@ -105,7 +103,7 @@ def page(*, where: FolderOptions = FolderOptions()) -> None:
     """Print the address of the steward's web page. Anyone on this machine who knows it can decide for the site."""
     from fedjob_agent._page.running import page_url
 
-    with _reporting():
+    with reporting("INFO"):
         say(page_url(where.open()))
 
 
@@ -122,7 +120,7 @@ def keys(
     """
     from fedjob_agent._hub.key_lists import newest_keys, show_keys
 
-    with _reporting():
+    with reporting("INFO"):
         folder = where.open()
         _, report = newest_keys(folder)
         if output == "json":
@@ -149,7 +147,7 @@ def confirm(
     """
     from fedjob_agent._hub.key_lists import confirm_keys
 
-    with _reporting():
+    with reporting("INFO"):
         confirm_keys(where.open(), "".join(fingerprint).strip(), agrees_to_plain_sums=without_secure_aggregation)
 
 
@@ -169,7 +167,7 @@ def forget(
     """
     from fedjob_agent._projects.workload import cohorts_part
 
-    with _reporting():
+    with reporting("INFO"):
         say(*cohorts_part().forget(where.open(), data, patient))
 
 
@@ -195,7 +193,7 @@ def predict(
     from fedjob_agent._models.prediction import in_utf8, predictions
     from fedjob_protocol._storage.prediction_table import write_csv
 
-    with _reporting(), in_utf8(file, encoding) as readable:
+    with reporting("INFO"), in_utf8(file, encoding) as readable:
         rows, notes = predictions(where.open(), job, readable, is_alone=alone)
     sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
     write_csv(rows, sys.stdout)
@@ -228,7 +226,7 @@ def export(
     """
     from fedjob_agent._models.export import export_model
 
-    with _reporting():
+    with reporting("INFO"):
         say(*export_model(where.find(), job, file, kind=kind, is_alone=alone, force=force))
 
 
@@ -252,7 +250,7 @@ def compare(
     from fedjob_agent._dialog.comparison_page import as_html
     from fedjob_agent._models.comparison import comparison_of
 
-    with _reporting():
+    with reporting("INFO"):
         comparison = comparison_of(where.find(), job)
         if output == "text":
             say(*as_lines(comparison))
@@ -270,7 +268,7 @@ def rotate(*, force: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOption
     """
     from fedjob_agent._joining.changes import rotate_key
 
-    with _reporting(), (folder := where.open()).locked("command"):
+    with reporting("INFO"), (folder := where.open()).locked("command"):
         key = asyncio.run(rotate_key(folder, is_forced=force))
         say(f"The new key is {key}.", "The old key has signed it, so sites that have confirmed that one accept it.")
 
@@ -284,7 +282,7 @@ def leave(*, yes: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions =
     """
     from fedjob_agent._joining.changes import leave_federation
 
-    with _reporting(), (folder := where.open()).locked("command"):
+    with reporting("INFO"), (folder := where.open()).locked("command"):
         name = folder.hub.federation
         question = f"Jobs that need this site will fail, and returning takes a new invitation. Leave {name}?"
         is_interactive = os.isatty(0)
@@ -304,7 +302,7 @@ def service(*, run: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions
     from fedjob_agent._service.systemd import systemd_unit
     from fedjob_agent._service.windows import write_task
 
-    with _reporting():
+    with reporting("INFO"):
         folder = where.open()
         if run:
             sys.exit(supervise(folder.state_dir))
@@ -324,17 +322,3 @@ def _owner(file: Path) -> str:
         return file.owner()
     except (KeyError, NotImplementedError):
         return str(file.stat().st_uid)
-
-
-@contextmanager
-def _reporting(level: str = "INFO") -> Iterator[None]:
-    """End the program with one line for an expected error."""
-    from fedjob_agent._hub.link import DismissedError
-
-    log_to_stderr(level)
-    escape_unencodable_output()
-    try:
-        yield
-    except (ClientError, OSError) as error:
-        sys.stderr.write(f"fedjob-client: {printable(str(error))}\n")
-        sys.exit(EXIT_DISMISSED if isinstance(error, DismissedError) else 1)

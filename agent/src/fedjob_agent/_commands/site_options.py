@@ -9,18 +9,15 @@ from typing import Annotated
 from cyclopts import Parameter
 from cyclopts.types import Directory
 
-from fedjob_agent._dialog.options import named_path
-from fedjob_agent._policy.algorithms import with_algorithms
+from fedjob_agent._dialog.options import named_path, state_dir_of
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._policy.policy_file import check_record_rules, read_rules, read_site, with_named_data
 from fedjob_client._policy.mandate import MANDATE_VARIABLE
-from fedjob_client._policy.policy import NO_SITE, SitePolicy
+from fedjob_client._policy.policy import NO_SITE, SitePolicy, algorithm_name
 from fedjob_client.errors import SettingsError
-from fedjob_client.settings import state_folder
 from fedjob_protocol._codes.routes import MEMBER_PORT
 from fedjob_protocol._policy.script_commands import entry_problem
 from fedjob_protocol._runtime.options import Port
-from fedjob_protocol._runtime.user import keep_files_private
 
 _log = logging.getLogger(__name__)
 
@@ -55,7 +52,11 @@ class SiteOptions:
             _log.warning("trainers: %s", problem)
         if site.trust_researchers and MANDATE_VARIABLE not in os.environ:  # an agent says it on its screens
             _log.warning("%s", TRUST_WARNING)
-        return with_algorithms(site, self.algorithm)
+        try:
+            added = [algorithm_name(name) for name in self.algorithm]
+        except ValueError as error:
+            raise SettingsError(f"--algorithm: {error}") from None
+        return site.model_copy(update={"algorithms": (*site.algorithms, *added)})
 
 
 @Parameter(name="*")
@@ -71,8 +72,4 @@ class LedgerOptions:
 
     def folder(self) -> Path:
         """Return the state directory."""
-        folder = self.state_dir or state_folder(os.environ, self.port)
-        if folder is None:
-            raise SettingsError("there is no default state directory here; name one with --state-dir")
-        keep_files_private(folder)
-        return folder
+        return state_dir_of(self.state_dir, self.port)

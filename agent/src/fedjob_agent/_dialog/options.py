@@ -1,6 +1,6 @@
 """The command-line options with which a site joins a federation, and finds its state directory afterwards.
 
-The enrolment keeps the `AgentOptions`. Every start of the client imports this module, so it imports little. The
+The enrolment keeps the `AgentOptions`. Every start of a member imports this module, so it imports little. The
 docstrings of the fields are the texts of ``--help``.
 """
 
@@ -40,11 +40,7 @@ class FolderOptions:
         """Return the folder, whether or not its site has joined."""
         from fedjob_agent._state.folder import AgentFolder  # noqa: PLC0415 - not needed to start
 
-        path: Path | None = self.state_dir or state_folder(os.environ, MEMBER_PORT)
-        if path is None:
-            raise SettingsError("there is no default state directory here; name one with --state-dir")
-        keep_files_private(path)
-        return AgentFolder(path, is_default=self.state_dir is None)
+        return AgentFolder(state_dir_of(self.state_dir, MEMBER_PORT), is_default=self.state_dir is None)
 
     def open(self) -> "AgentFolder":
         """Return the folder; raise `SettingsError` unless its site has joined a federation."""
@@ -95,6 +91,15 @@ class AgentOptions(CommandSettings):
         """Return the options that are set, as fields of the enrolment."""
         fields = {name: value for name, value in vars(self).items() if value and name != "log_level"}
         return {name: value.absolute() if isinstance(value, Path) else value for name, value in fields.items()}
+
+
+def state_dir_of(given: Path | None, port: int) -> Path:
+    """Return the given state directory or the default one of a port, and keep new files in it private."""
+    folder = given or state_folder(os.environ, port)
+    if folder is None:
+        raise SettingsError("there is no default state directory here; name one with --state-dir")
+    keep_files_private(folder)
+    return folder
 
 
 def check_source(text: str) -> None:

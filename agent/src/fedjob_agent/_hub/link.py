@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import aiohttp
 from pydantic import BaseModel
 
+from fedjob_agent._dialog.exits import DismissedError
 from fedjob_agent._hub.transport import (
     MAX_ANSWER_BYTES,
     HubError,
@@ -25,7 +26,6 @@ from fedjob_agent._hub.transport import (
 )
 from fedjob_agent._state.folder import AgentFolder, Enrolment, write_record
 from fedjob_agent._state.own_key import OwnKey
-from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.keys import HubIdentity, challenge_statement, login_statement
@@ -37,10 +37,6 @@ MAX_MOVES: Final = 5
 NOT_ACCEPTED: Final = frozenset({ErrorCode.BAD_TOKEN, ErrorCode.FORBIDDEN})
 
 _log = logging.getLogger("fedjob_client.agent")
-
-
-class DismissedError(ClientError):
-    """The site has left or was removed, or another agent has taken over. Starting again does not help."""
 
 
 class _LoggedIn(NamedTuple):

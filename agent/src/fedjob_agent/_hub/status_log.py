@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from fedjob_agent._hub.link import DismissedError
+from fedjob_agent._dialog.exits import DismissedError
 from fedjob_client.errors import ClientError
 from fedjob_protocol.wire import printable
 

@@ -7,8 +7,9 @@ they tell the hub, and can be repeated after a crash.
 import asyncio
 from contextlib import suppress
 
+from fedjob_agent._dialog.exits import DismissedError
 from fedjob_agent._hub.key_lists import fetch_keys
-from fedjob_agent._hub.link import DismissedError, check_membership, open_link
+from fedjob_agent._hub.link import check_membership, open_link
 from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._hub.transport import HubError
 from fedjob_agent._member.processes import MANDATE_FILE

@@ -17,7 +17,7 @@ from typing import Any, Final
 from fedjob_agent._member.sends import permitted_facts
 from fedjob_agent._member.workload import guard_part
 from fedjob_agent._policy.unlisted_fields import paths, unlisted_fields
-from fedjob_agent._state.audit import ROW_COUNT, AuditLog, Entry
+from fedjob_agent._state.audit import ROW_COUNT, Entry, append_entry
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.outgoing import Outgoing
@@ -147,7 +147,6 @@ class Auditor:
             if project := mandate.project:
                 self._approval |= {"project": project.document.name, "researcher": project.researcher}
         self._file = file
-        self._audit_log = AuditLog(file)
         self.subject: Callable[[], dict[str, Any]] = lambda: {"job": NO_JOB}
         """Returns the fields that name the current job; each job has its own function."""
         self._outputs: dict[str, Callable[[Outgoing], list[str]]] = {}
@@ -172,6 +171,8 @@ class Auditor:
         Raises:
             TransferError: The line is not written, so its message must not be sent.
         """
+        if self._file is None:
+            return
         subject = about.subject or self.subject()
         fields = asdict(about) | dict(subject) | self._approval
         if outputs := self._outputs.get(subject.get("job_uid", "")):
@@ -184,7 +185,9 @@ class Auditor:
                     fields["columns"] = columns[:MAX_REPEATED_COLUMNS]
                     fields["more_columns"] = len(columns) - MAX_REPEATED_COLUMNS
             try:
-                self._audit_log.write(Entry(at=utc_now(), server=server, message_bytes=size, digest=digest, **fields))
+                append_entry(
+                    self._file, Entry(at=utc_now(), server=server, message_bytes=size, digest=digest, **fields)
+                )
             except OSError as error:
                 problem = f"the site's audit log cannot be written: {error.strerror or error}"
                 if not self._is_failing:

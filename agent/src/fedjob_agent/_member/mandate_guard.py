@@ -14,7 +14,7 @@ from filelock import FileLock, Timeout
 
 from fedjob_agent._member.approved_tasks import preparation_problems, roster_problems, setting_problems, task_problems
 from fedjob_agent._member.refusal_reporter import JobInUseError
-from fedjob_agent._member.task_history import TaskHistory
+from fedjob_agent._member.task_history import TaskHistory, task_file
 from fedjob_agent._member.workload import Gate, guard_part
 from fedjob_client._files.folders import enter_workspace
 from fedjob_client._lifecycle.loaded import Loaded
@@ -47,7 +47,7 @@ class MandateGuard:
 
     def __init__(self, mandate: Mandate, state_dir: Path) -> None:
         self._mandate = mandate
-        self._task_history = TaskHistory(mandate.folder / f"tasks-{mandate.analysis.digest[-32:]}")
+        self._task_history = TaskHistory(task_file(mandate.folder, mandate.analysis.digest))
         # A member unmasks only one secure sum in each round, since the difference of two could show a site. Two
         # members with one job id would each keep their own record of that, so this lock admits only one.
         self._lock = FileLock(state_dir / "_running" / f"job-{mandate.config.job_uid}.lock", thread_local=False)

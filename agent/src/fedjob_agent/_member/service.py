@@ -14,6 +14,7 @@ from fedjob_agent._member.answers import described
 from fedjob_agent._member.auditor import Auditor
 from fedjob_agent._member.joined import JoinedJob
 from fedjob_agent._policy.listed import check_listed
+from fedjob_agent._state.audit import AUDIT_FILE
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.workload import installed_data_part
 from fedjob_client._policy.admission import permitted
@@ -44,8 +45,6 @@ _log = logging.getLogger(__name__)
 
 HOLD_SECONDS: Final = 50.0
 """Longest time that a dismissal waits for the final model. The download goes on, and the operator asks again."""
-AUDIT_FILE: Final = "audit.jsonl"
-"""File in the state folder that records the servers' requests to a member, and the data sent."""
 MAX_REFUSAL: Final = 900
 """Longest reason for a refusal, in characters; it may quote the job."""
 

@@ -23,10 +23,15 @@ a site comes or goes."""
 _MODEL: Final = "model "
 
 
+def task_file(job_folder: Path, analysis: str) -> Path:
+    """Return the file with the tasks of an analysis, given by its digest."""
+    return job_folder / f"tasks-{analysis[-32:]}"
+
+
 def shown_models(job_folder: Path, analysis: str) -> set[str]:
-    """Return the digests of the committed models that the tasks of an analysis, given by its digest, were about."""
+    """Return the digests of the committed models that the tasks of an analysis were about."""
     try:
-        lines = (job_folder / f"tasks-{analysis[-32:]}").read_bytes().decode(errors="replace").splitlines()
+        lines = task_file(job_folder, analysis).read_bytes().decode(errors="replace").splitlines()
     except OSError:
         return set()
     return {line.removeprefix(_MODEL) for line in lines if line.startswith(_MODEL)}

@@ -1,21 +1,18 @@
 """The commands ``fedjob-client offer`` and ``set``, with which an owner sees and changes what a joined site offers.
 
-Every start of the client imports this module, so each command imports its work only when it runs.
+Every start of a member imports this module, so each command imports its work only when it runs.
 """
 
-import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Annotated, Literal, TypeAlias
 
 from cyclopts import App, Parameter
 
+from fedjob_agent._dialog.exits import reporting
 from fedjob_agent._dialog.options import FolderOptions, check_source
 from fedjob_agent._dialog.terminal import require_consent, say
-from fedjob_client.errors import ClientError, SettingsError
+from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.connection_strings import without_password
-from fedjob_protocol._runtime.system import escape_unencodable_output
-from fedjob_protocol.wire import printable
 
 _Repeated: TypeAlias = Annotated[tuple[str, ...], Parameter(show_default=False, allow_config=False)]
 """An option that may be given several times, and is never taken from the environment."""
@@ -50,7 +47,7 @@ def offer(
     from fedjob_agent._offer.editing import PolicyEditor
     from fedjob_agent._offer.workload import consent_lines, offer_part
 
-    with _reporting():
+    with reporting():
         folder = where.open()
         if settings and not data:
             raise SettingsError(f"--set needs --data; to change the policy, run `{folder.command('set KEY=VALUE')}`")
@@ -87,7 +84,7 @@ def set_policy(
     """
     from fedjob_agent._offer.editing import PolicyEditor
 
-    with _reporting():
+    with reporting():
         if not settings and not unset:
             raise SettingsError("set needs KEY=VALUE, such as statistics.minCell=10, or --unset KEY")
         say(*PolicyEditor(where.open()).set(settings, unset))
@@ -102,13 +99,3 @@ def _named_paths(texts: Sequence[str]) -> dict[str, str]:
         check_source(text)
         paths[name] = path
     return paths
-
-
-@contextmanager
-def _reporting() -> Iterator[None]:
-    """End the program with one line for an expected error."""
-    escape_unencodable_output()
-    try:
-        yield
-    except ClientError as error:
-        sys.exit(f"fedjob-client: {printable(str(error))}")

@@ -48,7 +48,7 @@ def notify_until(folder: AgentFolder, stopping: threading.Event) -> None:
     """Send notifications until told to stop. This blocks on mail servers, so it needs its own thread."""
     status = StatusLog()
     # Each new verdict has a line in the audit log.
-    watched = (folder.state_dir / RECIPIENTS_FILE, folder.state_dir / "audit.jsonl", folder.keys_file)
+    watched = (folder.state_dir / RECIPIENTS_FILE, folder.audit_file, folder.keys_file)
     handled = None
     failures = 0
     while not stopping.wait(WATCH_SECONDS):

@@ -113,7 +113,7 @@ def _keys(folder: AgentFolder, _query: Fields) -> Values:
 
 
 def _log(folder: AgentFolder, query: Fields) -> Values:
-    log = AuditReader(folder.state_dir / "audit.jsonl")
+    log = AuditReader(folder.audit_file)
     found = messages_of(log, query["id"]) if query["id"] else events(log)
     end = int(query["before"]) if query["before"].isdecimal() else len(found)
     start = max(end - EVENTS_PER_PAGE, 0)

@@ -23,8 +23,9 @@ from typing import Final
 
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.standing import StandingStore
+from fedjob_agent._dialog.exits import DismissedError
 from fedjob_agent._hub.key_lists import ALARM, fetch_keys, keep_invited
-from fedjob_agent._hub.link import DismissedError, HubLink, open_link
+from fedjob_agent._hub.link import HubLink, open_link
 from fedjob_agent._hub.results import fetch_results
 from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._hub.transport import HubError, parsed

@@ -14,8 +14,8 @@ from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import Final
 
+from fedjob_agent._dialog.exits import EXIT_DISMISSED
 from fedjob_agent._policy.setting_lines import setting_lines
-from fedjob_agent._service import EXIT_DISMISSED
 from fedjob_agent._service.variables import ENVIRONMENT_FILE
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE

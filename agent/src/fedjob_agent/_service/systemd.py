@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from fedjob_agent._service import EXIT_DISMISSED
+from fedjob_agent._dialog.exits import EXIT_DISMISSED
 from fedjob_agent._service.variables import ENVIRONMENT_FILE, kept_variables, omitted_names
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import quote

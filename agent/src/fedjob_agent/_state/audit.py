@@ -5,7 +5,6 @@ file, under a lock. The manual explains the fields in ``docs/reference/audit-log
 """
 
 import json
-import logging
 import os
 from collections.abc import Collection, Iterator
 from datetime import datetime
@@ -18,10 +17,10 @@ from fedjob_client._policy.locks import appending_alone
 from fedjob_client._policy.outgoing import Proof, TaskKind
 from fedjob_protocol.wire import Name
 
+AUDIT_FILE: Final = "audit.jsonl"
+"""The file's name in the state folder."""
 ROW_COUNT: Final = "the number of rows in use"
 """The one entry of `Entry.outputs` that no mask hides."""
-
-_log = logging.getLogger(__name__)
 
 
 class Entry(BaseModel):
@@ -101,42 +100,18 @@ class Entry(BaseModel):
     """The xxh3-128 digest of that body, for comparison with the records of a proxy."""
 
 
-class AuditLog:
-    """Writes a line of JSON for each entry; ``None`` writes nothing."""
-
-    def __init__(self, file: Path | None) -> None:
-        self._file = file
-        self._last_refusal: tuple[object, ...] | None = None
-
-    def add(self, entry: Entry) -> bool:
-        """Write an entry, unless it repeats the last refusal; return whether it is new.
-
-        If the disk is full, the line is lost. Use `write` for anything that is sent.
-        """
-        refusal = (entry.server, entry.job, entry.task, entry.round, entry.refused) if entry.refused else None
-        if refusal and refusal == self._last_refusal:
-            return False
-        self._last_refusal = refusal
-        try:
-            self.write(entry)
-        except OSError as error:
-            _log.warning("%s cannot be written: %s", self._file, error.strerror or error)
-        return True
-
-    def write(self, entry: Entry) -> None:
-        """Write an entry, and wait until it is on the disk; raise `OSError` if it is not."""
-        if self._file is None:
-            return
-        line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
-        with appending_alone(self._file) as stream:
-            size = stream.seek(0, os.SEEK_END)
-            stream.seek(max(size - 1, 0))
-            last_byte = stream.read(1)
-            if last_byte not in {b"", b"\n"}:  # the disk was full in the middle of a line
-                line = b"\n" + line
-            stream.write(line)
-            stream.flush()
-            os.fsync(stream.fileno())
+def append_entry(file: Path, entry: Entry) -> None:
+    """Write a line, and wait until it is on the disk; raise `OSError` if it is not."""
+    line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
+    with appending_alone(file) as stream:
+        size = stream.seek(0, os.SEEK_END)
+        stream.seek(max(size - 1, 0))
+        last_byte = stream.read(1)
+        if last_byte not in {b"", b"\n"}:  # the disk was full in the middle of a line
+            line = b"\n" + line
+        stream.write(line)
+        stream.flush()
+        os.fsync(stream.fileno())
 
 
 class AuditReader:

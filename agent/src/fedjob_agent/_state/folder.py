@@ -18,7 +18,7 @@ from filelock import FileLock, Timeout
 from pydantic import BaseModel
 
 from fedjob_agent._policy.policy_file import check_record_rules, read_rules
-from fedjob_agent._state.audit import AuditLog, Entry
+from fedjob_agent._state.audit import AUDIT_FILE, Entry, append_entry
 from fedjob_agent._state.trust import KeyRecord, KeyTrust
 from fedjob_client._policy.outgoing import TaskKind
 from fedjob_client._policy.policy import SitePolicy
@@ -32,8 +32,6 @@ from fedjob_protocol._runtime.system import IS_UNIX, retry_while_busy
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.config import Device
 from fedjob_protocol.wire import WORD_PATTERN, Answer
-
-__all__ = ["AgentFolder", "Enrolment", "KeyTrust", "read_record", "reporting_write_errors", "write_record"]
 
 FORMAT: Final = 2
 LOCK_SECONDS: Final = 30.0
@@ -69,6 +67,7 @@ class AgentFolder:
         self.state_dir = state_dir.absolute()
         self._is_default = is_default
         self.path = self.state_dir / "_federation"
+        self.audit_file = self.state_dir / AUDIT_FILE
         self.jobs = self.path / "jobs"
         self.projects = self.path / "projects"
         self.enrolment_file = self.path / "site.json"
@@ -153,9 +152,8 @@ class AgentFolder:
         """Write a line of the audit log, with further fields of an `Entry`."""
         server = fields.get("server") or self.hub.url  # a site that is still joining has no stored hub
         fields = {"job": "-", "server": server} | fields
-        file = self.state_dir / "audit.jsonl"
-        with reporting_write_errors(file):
-            AuditLog(file).write(Entry(at=utc_now(), task=task, **fields))
+        with reporting_write_errors(self.audit_file):
+            append_entry(self.audit_file, Entry(at=utc_now(), task=task, **fields))
 
     def command(self, words: str) -> str:
         """Return a command for this folder, as a person has to type it."""
@@ -198,20 +196,28 @@ class AgentFolder:
             lock.release()
 
 
-def read_record(file: Path, kind: type[Record]) -> Record | None:
+def read_content(file: Path) -> bytes | None:
     """Read a file of the folder; return ``None`` if there is none."""
     try:
-        content = retry_while_busy(file.read_bytes)
+        return retry_while_busy(file.read_bytes)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise SettingsError(f"{file} cannot be read: {error.strerror}; run this as the user of the agent") from error
+
+
+def read_record(file: Path, kind: type[Record]) -> Record | None:
+    """Read a record; return ``None`` if there is none."""
+    content = read_content(file)
+    if content is None:
+        return None
+    try:
         stored_format = json.loads(content).get("format", FORMAT)
         if stored_format not in range(1, FORMAT + 1):
             raise SettingsError(
                 f"{file} has format {quote(stored_format)}, but this version reads {FORMAT}; upgrade fedjob"
             )
         return kind.model_validate_json(content)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise SettingsError(f"{file} cannot be read: {error.strerror}; run this as the user of the agent") from error
     except (ValueError, AttributeError):  # the latter for JSON that is no object
         raise SettingsError(f"{file} is damaged; restore it, or delete it and join with a new invitation") from None
 

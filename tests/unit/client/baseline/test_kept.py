@@ -135,6 +135,5 @@ def test_a_member_reads_it_in_each_format(tmp_path, capsys):
     with pytest.raises(SettingsError, match=r"no comparison of a job 'other'; it has those of job-1"):
         find(tmp_path, "other")
     next(tmp_path.rglob("round-1.json")).write_text("{", encoding="utf-8")
-    with pytest.raises(SystemExit):
+    with pytest.raises(SystemExit, match=r"round-1\.json is damaged"):
         shown("text")
-    assert "round-1.json is damaged" in capsys.readouterr().err

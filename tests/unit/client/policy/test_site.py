@@ -8,7 +8,7 @@ import pytest
 
 from fedjob_agent._commands.program import main
 from fedjob_agent._policy.policy_file import read_site
-from fedjob_agent._state.audit import AuditLog, Entry
+from fedjob_agent._state.audit import Entry, append_entry
 from fedjob_client._policy.admission import check_epochs, permitted
 from fedjob_client._policy.policy import NO_SITE
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
@@ -174,9 +174,9 @@ def test_a_check_names_the_invalid_model_of_a_plan(policy, tmp_path):
 
 
 def test_the_audit_log_has_a_line_for_each_task(tmp_path):
-    log = AuditLog(tmp_path / "audit.jsonl")
-    log.add(Entry(at=at(0), server="http://a", job="job", task="train", round=3, sent_bytes=17))
-    log.add(Entry(at=at(1), server="http://a", job="job", task="join", refused="data: no"))
+    log = tmp_path / "audit.jsonl"
+    append_entry(log, Entry(at=at(0), server="http://a", job="job", task="train", round=3, sent_bytes=17))
+    append_entry(log, Entry(at=at(1), server="http://a", job="job", task="join", refused="data: no"))
     lines = [json.loads(line) for line in (tmp_path / "audit.jsonl").read_text().splitlines()]
     assert [(line["task"], line.get("round"), line.get("refused")) for line in lines] == [
         ("train", 3, None),
@@ -184,11 +184,8 @@ def test_the_audit_log_has_a_line_for_each_task(tmp_path):
     ]
     with (tmp_path / "audit.jsonl").open("a") as file:
         file.write('{"at": "20')  # the disk was full
-    log.add(Entry(at=at(2), server="a", job="job", task="train"))
+    append_entry(log, Entry(at=at(2), server="a", job="job", task="train"))
     assert json.loads((tmp_path / "audit.jsonl").read_text().splitlines()[-1])["task"] == "train"
-    refusal = Entry(at=at(0), server="a", job="job", task="join", refused="data")
-    assert [log.add(refusal), log.add(refusal.model_copy(update={"at": at(3)}))] == [True, False]
-    AuditLog(tmp_path / "absent" / "audit.jsonl").add(Entry(at=at(0), server="a", job="job", task="join"))
 
 
 def test_without_a_policy_built_in_models_and_data_are_allowed():

@@ -6,8 +6,6 @@ from fedjob_client.errors import SettingsError
 from fedjob_protocol._http import proxies
 from fedjob_protocol._http.proxies import Proxy
 
-__all__ = ["Proxy", "proxies_for"]
-
 
 def proxies_for(servers: Iterable[str], environment: Mapping[str, str]) -> dict[str, Proxy]:
     """Return the proxy of each server that needs one; raise `SettingsError` if its address cannot be used."""

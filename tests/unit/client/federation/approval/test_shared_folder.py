@@ -10,7 +10,7 @@ import pytest
 
 from fedjob_agent._member.registration import kept_secret
 from fedjob_agent._policy.policy_file import read_site
-from fedjob_agent._state.audit import AuditLog, Entry
+from fedjob_agent._state.audit import Entry, append_entry
 from fedjob_client._differential.budget import Budget, site_epsilon
 from fedjob_client._differential.errors import BudgetSpentError
 from fedjob_client._differential.ledger import Step, data_ledger
@@ -41,7 +41,7 @@ def _begin(folder, barrier, number):
         identity = kept_secret(state)
         tracker.settle()
         secrets.append((identity, tracker.told.data_fingerprint, site_identity(state).public))
-        AuditLog(folder / "audit.jsonl").write(Entry(at=utc_now(), server="x" * 100_000, job="job", task="other"))
+        append_entry(folder / "audit.jsonl", Entry(at=utc_now(), server="x" * 100_000, job="job", task="other"))
     try:
         load_job(config, settings)
     except RefusedError as error:

@@ -6,6 +6,7 @@ from contextlib import closing, suppress
 from typing import Final
 
 from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._member.task_history import task_file
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._policy.cohort_state import read_state
 from fedjob_client.errors import RefusedError, SettingsError
@@ -40,7 +41,7 @@ def _studies_of(store: JobStore, record: JobRecord) -> Iterator[studies.PastStud
     uid = record.notice.uid
     approvals = [approval for approval in (record.expired, *record.approvals) if approval]
     for digest in dict.fromkeys([*record.earlier_runs, *(approval.analysis for approval in approvals)]):
-        if not (store.folder.job_folder(uid) / f"tasks-{digest[-32:]}").exists():
+        if not task_file(store.folder.job_folder(uid), digest).exists():
             continue
         with suppress(RefusedError, SettingsError):  # a file is damaged
             config = analysis.config if (analysis := store.analysis(uid, digest)) else None

@@ -19,7 +19,6 @@ from pydantic import ValidationError
 
 from fedjob_client._policy.certificate_dates import remedy_for_dates
 from fedjob_client._policy.outgoing import OTHER, Outgoing
-from fedjob_client._policy.proxies import Proxy
 from fedjob_client._tasks.transfer.body import Body
 from fedjob_client._tasks.transfer.chunked_upload import PieceRequests, PieceSender
 from fedjob_client._tasks.transfer.responses import TransferError, read_answer, read_bounded, refusal_of
@@ -27,6 +26,7 @@ from fedjob_client._tasks.transfer.session import only_https, payload_of
 from fedjob_client._training.encoding import encoded_bytes
 from fedjob_protocol._codes import routes
 from fedjob_protocol._federation.routes import SITE_HEADER
+from fedjob_protocol._http.proxies import Proxy
 from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER, PIECE_SECONDS, PiecesView
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.tls import TlsError, verified
