@@ -10,9 +10,9 @@ import torch
 import transformers
 
 import fedjob
+from fedjob_agent._member.final_model import keep_final_model
 from fedjob_agent._models.export import export_model
 from fedjob_agent._state.folder import AgentFolder
-from fedjob_client._training.final_model import keep_final_model
 from fedjob_client._training.model_files import read_model_file
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.observed import PodRole

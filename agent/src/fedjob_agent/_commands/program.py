@@ -14,11 +14,11 @@ from fedjob_agent._approval import commands as approval_commands
 from fedjob_agent._commands import policy_commands, site_commands
 from fedjob_agent._commands.help import WITHOUT_COMMAND, group_by_task
 from fedjob_agent._commands.site_options import SiteOptions
+from fedjob_agent._hub.proxies import proxies_for
 from fedjob_agent._member.mandated import with_mandate
 from fedjob_agent._offer import commands as offer_commands
 from fedjob_client import _command as client
 from fedjob_client._policy.job_policy import mandate_of
-from fedjob_client._policy.proxies import proxies_for
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings, state_folder

@@ -15,10 +15,10 @@ from typing import Final, TypeVar
 import aiohttp
 from pydantic import BaseModel, ValidationError
 
+from fedjob_agent._hub.proxies import proxies_for
 from fedjob_agent._state.folder import Enrolment
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.certificate_dates import remedy_for_dates
-from fedjob_client._policy.proxies import proxies_for
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._codes import routes

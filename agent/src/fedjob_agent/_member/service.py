@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from fedjob_agent._member.answers import described
 from fedjob_agent._member.auditor import Auditor
+from fedjob_agent._member.final_model import keep_final_model
 from fedjob_agent._member.joined import JoinedJob
 from fedjob_agent._policy.listed import check_listed
 from fedjob_agent._state.audit import AUDIT_FILE
@@ -28,7 +29,6 @@ from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import admit
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
-from fedjob_client._training.final_model import keep_final_model
 from fedjob_client._training.training import announced_examples
 from fedjob_client.errors import ClientError, public_message
 from fedjob_client.settings import Settings

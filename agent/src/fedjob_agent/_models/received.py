@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_agent._approval.records import JobRecord, JobStore
+from fedjob_agent._member.final_model import FINAL_CONFIG, FINAL_MODEL
 from fedjob_agent._models.workload import predict_of
 from fedjob_agent._state.folder import AgentFolder, read_record
 from fedjob_client._policy.mandate import state_name
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._training.final_model import FINAL_CONFIG, FINAL_MODEL
 from fedjob_client._training.model_files import read_model_file
 from fedjob_client._training.own_model import own_model_file
 from fedjob_client.errors import SettingsError

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_client._policy.proxies import proxies_for
+from fedjob_agent._hub.proxies import proxies_for
 from fedjob_client.errors import SettingsError
 
 SERVER = "https://study.example.org"
