@@ -16,7 +16,7 @@ from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol.algorithms import DisclosureError, Sum
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.consent import sent
-from fedjob_workloads._studies.inputs import declaration
+from fedjob_workloads._studies.inputs import outline_kinds
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan import progress
 from fedjob_workloads._studies.policy import POLICY
@@ -86,7 +86,7 @@ def test_a_sum_with_a_wrong_but_permitted_kind_shows_the_oldest_patient(tmp_path
     ("asked", "refusal"),
     [
         (Sum(DECADES), "the sum 'total' is not declared"),
-        (sent.fit.also({"total": Sum(DECADES)})["total"], "the sum 'total' is not declared"),
+        (sent.fit.added_to({"total": Sum(DECADES)})["total"], "the sum 'total' is not declared"),
         (of_kind(sent.balance), "consent screen of this study does not list the sum 'total'"),
         (of_kind(replace(sent.fit, wording=lambda _: ["by decade"])), "consent screen of this study does not list"),
         (of_kind(sent.quartiles), "allowQuantiles"),
@@ -141,11 +141,11 @@ def outline_of(analysis):
 
 
 def test_the_figures_before_round_1_pass_the_gate_too(tmp_path, monkeypatch):
-    assert declaration._KINDS.keys() == InputOutline.model_fields.keys()
+    assert outline_kinds._KINDS.keys() == InputOutline.model_fields.keys()
     analysis = LocalProject(tmp_path, patients()).fit("marker ~ age")
     assert all(described.quartiles for described in outline_of(analysis).inputs)
 
-    monkeypatch.delitem(declaration._KINDS, "quartiles")
+    monkeypatch.delitem(outline_kinds._KINDS, "quartiles")
     with pytest.raises(DisclosureError, match="the figure 'quartiles' is not declared"):
         outline_of(analysis)
 

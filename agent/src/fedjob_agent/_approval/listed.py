@@ -14,10 +14,9 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.analyses import Analysis, analysis_in
+from fedjob_protocol._federation.analyses import Analysis, analysis_in, covers
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import JobState
-from fedjob_protocol._federation.listing import covers
 
 
 def listed_as(store: JobStore, record: JobRecord, mandate: Mandate, policy: SitePolicy) -> str | None:

@@ -14,9 +14,8 @@ from fedjob_agent._dialog.screen import Screen, Section, literal
 from fedjob_agent._projects.analysis_lines import analysis_lines
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_protocol._federation.analyses import Analysis, analysis_in
+from fedjob_protocol._federation.analyses import Analysis, analysis_in, covers
 from fedjob_protocol._federation.jobs import Verdict
-from fedjob_protocol._federation.listing import covers
 from fedjob_protocol._privacy.secure_api import digest_of
 
 

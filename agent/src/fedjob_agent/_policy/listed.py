@@ -5,9 +5,9 @@ from typing import Final
 
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.analyses import analysis_in, entry_to_paste, is_analysis
+from fedjob_protocol._federation.analyses import analysis_in, covers, entry_to_paste, is_analysis
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.listing import Sample, covers
+from fedjob_protocol._federation.workload import Sample
 from fedjob_protocol.config import ClientConfig
 
 TRUST_WARNING: Final = (

@@ -4,7 +4,8 @@ Every error answer is ``application/problem+json`` (RFC 9457) whose ``code`` is 
 ``detail`` is for people.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from difflib import get_close_matches
 from enum import StrEnum
 from http import HTTPStatus
 from typing import Final, Self
@@ -186,3 +187,9 @@ def backoff_seconds(failures: int, first: float, most: float) -> float:
     """
     doublings = min(failures - 1, 30)  # limited, so that the power cannot overflow
     return min(first * 2.0**doublings, most)
+
+
+def with_close_match(name: str, known: Collection[str], remedy: str) -> str:
+    """Add to a remedy the known name that is closest to a wrong one, if any is close."""
+    matches = get_close_matches(name, list(known), n=1, cutoff=0.75)
+    return f"{remedy} (did you mean {matches[0]!r}?)" if matches else remedy

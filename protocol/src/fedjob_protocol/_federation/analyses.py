@@ -1,12 +1,12 @@
 """An *analysis*, a job that sends exact sums over rows, as a job states it and as a list names it.
 
 Projects and sites' policies list the analyses that may run without a further approval. A `ListedAnalysis` has the
-arguments of ``fit``. Both it and a job give an `Analysis`, which `listing` compares. Everything here is pure.
+arguments of ``fit``. Both it and a job give an `Analysis`, which `covers` compares. Everything here is pure.
 """
 
 import json
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, TypeAlias, TypeVar
 
@@ -15,21 +15,16 @@ from pydantic.alias_generators import to_camel
 
 from fedjob_protocol._codes.validation_errors import describe
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.project_derived import with_derived
+from fedjob_protocol._federation.workload import ListedStudy, Sample, study_analyses, table_analyses
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, TRAITS
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.fit import NEWTON
-from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.declaration import STUDY
 from fedjob_protocol.wire import FreeForm, Identifier, Line, Message, Whole, is_absent
-from fedjob_workloads._studies.schemas.groups import named_groups
-from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.schemas.plan import as_in_manifest
-from fedjob_workloads._tables.formula.tree import DerivedColumn, Node
 
 MAX_ANALYSES: Final = 500
 DEFAULT_ROUNDS: Final = 100
@@ -69,7 +64,7 @@ class Analysis:
     model: str = NO_MODEL
     parameters: Mapping[str, Any] = field(default_factory=dict)
     """The model's, or those of a user's algorithm."""
-    study: StudyParameters | None = None
+    study: ListedStudy | None = None
     table: Mapping[str, Any] = field(default_factory=dict)
     """``data.parameters``."""
     privacy: Privacy | None = None
@@ -92,7 +87,7 @@ class Analysis:
         """Return the keys of an entry that lists it, apart from its name."""
         stated: dict[str, Any] = {"data": self.data}
         if self.study:
-            stated |= _as_text(self.study.for_sites())
+            stated |= self.study.stated()
         elif self.is_built_in:
             stated |= {"model": self.model, "parameters": self.parameters}
         else:
@@ -116,7 +111,7 @@ def analysis_in(job: ClientConfig | JobScope) -> Analysis:
     left_out = dict.fromkeys(_WITHOUT_EFFECT | _JUDGED_BY_POLICY, True) | _IN_OWN_FIELDS
     other = _changed(config, left_out) | _changed(job, left_out)
     algorithm = config.site_algorithm
-    study = StudyParameters.model_validate(algorithm.parameters) if algorithm.name == STUDY else None
+    study = study_analyses().study(algorithm.parameters) if algorithm.name == STUDY else None
     parameters = config.model.parameters
     if algorithm.name not in TRAITS:
         other |= {"modelParameters": dict(parameters)} if parameters else {}
@@ -166,7 +161,7 @@ class ListedAnalysis(Message):
         return {name: _listed(value) if name in _LISTS else value for name, value in stated.items()}
 
     def analysis(
-        self, data: str | None, columns: Collection[str] | None = None, derived: Iterable[DerivedColumn] = ()
+        self, data: str | None, columns: Collection[str] | None = None, derived: Mapping[str, str] | None = None
     ) -> Analysis:
         """Return the analysis, given a project's table, columns and derived columns; raise `ValueError`."""
         table = self.arguments
@@ -175,7 +170,7 @@ class ListedAnalysis(Message):
             raise ValueError(f"{self.algorithm} is built in; remove algorithm, and state a formula or a model")
         if self.algorithm or "formula" not in table:
             algorithm = self.algorithm or self._algorithm_for_label()
-            _validated(DATA_SETS[TABLE], table)
+            validated(DATA_SETS[TABLE], table)
             rounds = self.rounds or DEFAULT_ROUNDS
             model: dict[str, Any] = {"model": self.model or NO_MODEL, "parameters": self.parameters}
             return Analysis(algorithm=algorithm, table=table, rounds=rounds, **model, **shared)
@@ -183,18 +178,21 @@ class ListedAnalysis(Message):
             raise ValueError("a formula has neither parameters nor rounds; remove them")
         of_table = set(map(to_camel, DATA_SETS[TABLE].model_fields)) - {"positive"}
         settings = {name: table.pop(name) for name in [*table] if name not in of_table}
-        _validated(DATA_SETS[TABLE], table)
-        settings = as_in_manifest(with_derived(settings | {"model": self.model}, derived))
-        if columns is not None:
-            settings, _ = named_groups(settings, lambda name: name_key(name) in map(name_key, columns))
-        return Analysis(algorithm=STUDY, study=_validated(StudyParameters, settings), table=table, **shared)
+        validated(DATA_SETS[TABLE], table)
+        study = study_analyses().listed_study(settings | {"model": self.model}, columns, derived or {})
+        return Analysis(algorithm=STUDY, study=study, table=table, **shared)
 
     def _algorithm_for_label(self) -> str:
         if self.model is None:
             raise ValueError("it needs a formula, or else a label and a model; add them")
         if self.model in MODELS:  # a site's own trainer may have any other
-            _validated(MODELS[self.model], self.parameters)
+            validated(MODELS[self.model], self.parameters)
         return model_traits(self.model).algorithm or NEWTON
+
+
+def covers(listed: Analysis, asked: Analysis, sample: Sample) -> bool:
+    """Return whether a job that asks for one analysis sends nothing that the listed one would not."""
+    return table_analyses().covers(listed, asked, sample)
 
 
 def entry_to_paste(name: str, analysis: Analysis) -> str:
@@ -222,7 +220,8 @@ ListedAnalyses: TypeAlias = Annotated[
 ]
 
 
-def _validated(schema: type[_Schema], settings: Mapping[str, Any]) -> _Schema:
+def validated(schema: type[_Schema], settings: Mapping[str, Any]) -> _Schema:
+    """Return valid settings, or raise `ValueError` with a message for the author of a list."""
     try:
         return schema.model_validate(settings)
     except ValidationError as error:
@@ -236,14 +235,3 @@ def _listed(value: object) -> object:
 def _changed(settings: Message, left_out: Mapping[str, Any]) -> dict[str, Any]:
     dumped = settings.model_dump(mode="json", by_alias=True, exclude_defaults=True, exclude=dict(left_out))
     return {name: value for name, value in dumped.items() if value != {}}
-
-
-def _as_text(sent: Any) -> Any:
-    """Return a study's JSON with a text in place of each tree, and without the empty lists of its further models."""
-    if isinstance(sent, list):
-        return list(map(_as_text, sent))
-    if not isinstance(sent, dict):
-        return sent
-    if isinstance(sent.get("kind"), str):
-        return Node.model_validate(sent).text
-    return {name: _as_text(value) for name, value in sent.items() if (name, value) != ("without", [])}

@@ -39,5 +39,4 @@ def _columns(analysis: Analysis) -> set[str]:
     table = analysis.table
     names = [*table.get("ignore", ()), *table.get("categorical", ()), *table.get("numeric", ())]
     names += [*table.get("reference", ()), *([table["label"]] if "label" in table else [])]
-    models = analysis.study.selections().values() if analysis.study else ()
-    return {*map(name_key, names), *(key for model in models for key in model.read | model.grouping)}
+    return {*map(name_key, names), *(analysis.study.columns() if analysis.study else ())}

@@ -4,7 +4,7 @@ The coordinator writes a `Proposal`. The hub adds the researchers' keys, and eac
 resulting `Project`. A later proposal of the same name is an *amendment*, and is approved again.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, date, datetime
@@ -13,20 +13,16 @@ from typing import Annotated, Final
 
 from pydantic import Field, ValidationInfo, field_validator
 
-from fedjob_protocol._federation.analyses import Analysis, ListedAnalyses, ListedAnalysis
+from fedjob_protocol._federation.analyses import Analysis, ListedAnalyses, ListedAnalysis, covers
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.jobs import Verdict
-from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.names import MAX_SITES, Label
+from fedjob_protocol._federation.workload import Sample, table_analyses
 from fedjob_protocol._privacy.secure_api import Identity, digest_of
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS
 from fedjob_protocol.wire import Answer, Identifier, Line, Lines, Message, Name, Sha256Digest, ShortText, is_absent
-from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._tables.formula.derived import defined
-from fedjob_workloads._tables.formula.parser import parse
-from fedjob_workloads._tables.formula.tree import DerivedColumn, FormulaError
 
 MAX_PROJECTS: Final = 100
 MAX_PROJECT_BYTES: Final = 1 << 20
@@ -74,11 +70,6 @@ class Proposal(Message):
     until: date
     """The last day, in UTC. The sites then delete the project's rows."""
 
-    @property
-    def definitions(self) -> tuple[DerivedColumn, ...]:
-        """The columns of `derived`, each after those that it uses."""
-        return _definitions(self.derived)
-
     def analysis_of(self, entry: ListedAnalysis) -> Analysis:
         """Return the analysis of an entry; raise `ValueError` if it is invalid."""
         return _analysis_of(entry.model_dump_json(), self.data, self.columns, tuple(self.derived.items()))
@@ -86,32 +77,14 @@ class Proposal(Message):
     @field_validator("derived")
     @classmethod
     def _check_derived(cls, derived: dict[str, str], info: ValidationInfo) -> dict[str, str]:
-        definitions = _definitions(derived)
-        if "columns" not in info.data:  # they have an error of their own
-            return derived
-        keys = set(map(name_key, info.data["columns"]))
-        for each in definitions:
-            if name_key(each.alias) in keys:
-                raise ValueError(f"{each.alias} is among the columns; choose a new name")
-            if unknown := each.columns - keys:
-                remedy = "add it there, or put a value in quotes"
-                raise ValueError(f"{each.alias} reads {min(unknown)!r}, which is not among the columns; {remedy}")
+        if derived:
+            table_analyses().check_derived(derived, info.data.get("columns"))  # faulty columns have their own error
         return derived
 
 
 @lru_cache(maxsize=2048)  # an agent compares a waiting job with all entries after each poll
 def _analysis_of(entry: str, data: str, columns: tuple[str, ...], derived: tuple[tuple[str, str], ...]) -> Analysis:
-    return ListedAnalysis.model_validate_json(entry).analysis(data, columns, _definitions(dict(derived)))
-
-
-def _definitions(derived: Mapping[str, str]) -> tuple[DerivedColumn, ...]:
-    trees = []
-    for name, text in derived.items():
-        try:
-            trees.append((name, parse(text)))
-        except FormulaError as error:
-            raise FormulaError(f"{name}: {error}") from None
-    return defined(trees)
+    return ListedAnalysis.model_validate_json(entry).analysis(data, columns, dict(derived))
 
 
 class Project(Proposal):
@@ -151,8 +124,7 @@ class Project(Proposal):
         yield analysis
         # Without masks, each site's own sums leave anyway, and a draft adds the estimates that follow from them.
         if analysis.study and len(self.sites) < MIN_PARTIES and "siteEstimates" not in entry.arguments:
-            study = StudyParameters.model_validate(analysis.study.for_sites() | {"siteEstimates": True})
-            yield replace(analysis, study=study)
+            yield replace(analysis, study=analysis.study.with_site_estimates())
 
     def has_ended(self, now: datetime) -> bool:
         """Return whether the last day is over."""

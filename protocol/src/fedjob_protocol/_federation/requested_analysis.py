@@ -12,7 +12,7 @@ from fedjob_protocol._federation.names import Label
 from fedjob_protocol._privacy.settings import DeclaredColumn
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STRATEGIES
 from fedjob_protocol._registry.model_traits import DEFAULT_STRATEGY, model_traits
-from fedjob_protocol._registry.workloads import workloads_of
+from fedjob_protocol._registry.workloads import MissingWorkloadError, is_installed, workloads_of
 from fedjob_protocol._tables.summary import MAX_COLUMNS, TABLE
 from fedjob_protocol.wire import FreeForm, Identifier, Message, Whole
 
@@ -69,6 +69,8 @@ class RequestedAnalysis(Message):
             raise ValueError(f"the model {model} with {strategy} cannot be requested in a project; give a formula")
         if others := sorted(self.table.keys() - set(TABLE_CHOICES)):
             raise ValueError(f"{others[0]!r} cannot be set in a project, whose sites have read their tables; omit it")
+        if not is_installed(self.workload):
+            raise ValueError(str(MissingWorkloadError(self.workload)))
         MODELS[model].model_validate(self.model.parameters)
         STRATEGIES[strategy].model_validate(self.strategy.parameters)
         DATA_SETS[TABLE].model_validate(self.table)

@@ -15,6 +15,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._policy.workload import policy_of
+from fedjob_protocol._registry.workloads import MissingWorkloadError
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
@@ -59,7 +60,7 @@ def used_columns(config: ClientConfig, columns: Columns) -> set[str]:
             if all(column.kind not in UNUSABLE for column in by_site.values()):  # no date, identifier or free text
                 usable.add(key)
         inputs = usable - listed_keys(config, "ignore")
-    with suppress(ValueError):  # the sites refuse a job that does not fit these columns
+    with suppress(ValueError, MissingWorkloadError):  # the sites refuse a job that does not fit these columns
         if chosen_by_workload := policy_of(config).column_use(config, inputs):  # as by a study's formula
             return set(chosen_by_workload.keys)
     return inputs | listed_keys(config, *OUTCOME)

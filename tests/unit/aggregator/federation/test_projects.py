@@ -14,6 +14,7 @@ from fedjob_protocol._federation.project_api import ProjectView, RequestFailure,
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.identities import is_signed_by
+from fedjob_protocol._registry import workloads
 from fedjob_protocol._storage.job_folder import FolderError
 from tests.support.repository import ROOT
 from tests.unit.aggregator.federation.harness import Hub, answering, refused
@@ -85,6 +86,16 @@ async def test_a_proposal_that_cannot_work_is_refused_with_its_field(hub, sites)
         with refused(message):
             await propose(hub, **change)
     assert hub.files() == before
+
+
+async def test_a_hub_without_the_code_of_tables_keeps_its_projects_and_refuses_proposals(hub, ada, monkeypatch):
+    await propose(hub, derived={"old": "age > 70"}, analyses=[{"name": "main", "formula": "ill ~ old"}])
+    stored = (await hub.call("GET", f"{routes.PROJECTS_PATH}/risk", kind=ProjectView)).project
+    monkeypatch.setattr(workloads, "is_installed", lambda _: False)
+    await hub.restart()
+    assert (await hub.call("GET", f"{routes.PROJECTS_PATH}/risk", kind=ProjectView)).project == stored
+    with refused("lacks the code for tables"):
+        await propose(hub, name="other")
 
 
 async def test_only_a_change_is_an_amendment_and_needs_approval_again(hub, sites, ada):

@@ -12,12 +12,12 @@ from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._build.job_scope import Pins, analysis_of
 from fedjob_operator._build.requested_job import requested_job
-from fedjob_protocol._federation.analyses import ListedAnalysis, analysis_in, entry_to_paste
+from fedjob_protocol._federation.analyses import ListedAnalysis, analysis_in, covers, entry_to_paste
 from fedjob_protocol._federation.entry_problems import entry_problems
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._federation.listing import Sample, covers
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import Project
+from fedjob_protocol._federation.workload import Sample
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
 

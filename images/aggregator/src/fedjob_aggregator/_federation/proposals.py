@@ -8,29 +8,22 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from difflib import get_close_matches
 from typing import Final
 
 from fedjob_aggregator._federation.membership import Membership
 from fedjob_aggregator._federation.projects import HubProject
-from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
-from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
+from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened, with_close_match
+from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.entry_problems import entry_problems
-from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.projects import COORDINATOR, MAX_PROJECT_BYTES, Project, Proposal
-from fedjob_protocol._federation.units import offered_columns, unit_key
-from fedjob_protocol._registry.builtin import WORKLOAD_OF_MODEL, WORKLOAD_PARTS
-from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._federation.units import offered_columns
+from fedjob_protocol._federation.workload import table_analyses
+from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.workloads import MissingWorkloadError, is_installed, require_built_in
 from fedjob_protocol._tables.keys import name_key
-from fedjob_protocol._tables.summary import TABLE, Kind
-from fedjob_workloads._tables.formula import functions
-from fedjob_workloads._tables.formula.parser import parse
-from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_protocol._tables.summary import TABLE
 
 MAX_SHOWN: Final = 5
-MAX_LEVELS: Final = 1000
-"""As many as an `OfferedColumn` can list."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +47,10 @@ def proposed(proposal: Proposal, before: HubProject | None, consortium: Consorti
     Raises:
         Refusal: With the proposal's problems, each after the name of its field.
     """
+    try:
+        require_built_in(TABLE)
+    except MissingWorkloadError as error:
+        raise Refusal(ErrorCode.BAD_REQUEST, f"the hub cannot run projects: {error}") from None
     sites = _sites(proposal, before, consortium)
     problems = [
         *_own_problems(proposal, now),
@@ -97,39 +94,12 @@ def _document(proposal: Proposal, sites: tuple[str, ...], consortium: Consortium
         hub=consortium.researchers.hub,
         revision=1,
         keys={name: keys[name] for name in proposal.researchers},
-        declared=tuple(_declared(name, offered[name_key(name)].values()) for name in proposal.columns),
+        declared=table_analyses().declared(proposal.columns, offered),
     )
     if len(document.model_dump_json().encode()) > MAX_PROJECT_BYTES:
         problem = f"columns: with their categories, they take more than {MAX_PROJECT_BYTES} bytes"
         raise Refusal(ErrorCode.TOO_LARGE, f"{problem}; list fewer")
     return document
-
-
-def _declared(name: str, offered: Collection[OfferedColumn]) -> OfferedColumn:
-    """Merge the sites' descriptions of a column."""
-    kinds = _kinds(offered)
-    return OfferedColumn(
-        name=name,
-        kind=Kind.CATEGORY if Kind.CATEGORY in kinds else min(kinds, default=None),
-        unit=next((column.unit for column in offered if column.unit), None),
-        categories=_levels(offered) or None,
-    )
-
-
-def _kinds(offered: Collection[OfferedColumn]) -> set[Kind]:
-    return {column.kind for column in offered if column.kind and column.kind is not Kind.EMPTY}
-
-
-def _levels(offered: Collection[OfferedColumn]) -> tuple[str, ...]:
-    """Return all listed values in order, each in the spelling of the first site that has it."""
-    with_values = [column for column in offered if column.kind is not Kind.EMPTY]
-    if Kind.CATEGORY not in _kinds(offered) and not all(column.categories for column in with_values):
-        return ()  # a measurement, of which some site happens to have few values
-    levels: dict[str, str] = {}
-    for column in offered:
-        for key, spelling in spellings(column.categories).items():
-            levels.setdefault(key, spelling)
-    return tuple(levels[key] for key in in_order(levels))
 
 
 def _own_problems(proposal: Proposal, now: datetime) -> Iterator[str]:
@@ -138,13 +108,8 @@ def _own_problems(proposal: Proposal, now: datetime) -> Iterator[str]:
         yield "purpose: is empty; say which question the project is to answer"
     for field in ("researchers", "sites", "workloads"):
         yield from _repetitions(field, getattr(proposal, field))
-    keys = [name_key(name) for name in proposal.columns]
-    yield from _repetitions("columns", keys)
-    for name in proposal.complete:
-        if name_key(name) not in keys:
-            yield f"complete: {name!r} is not among the columns; {_hint(name, proposal.columns, 'add it there')}"
-    if proposal.subset:
-        yield from _subset_problems(proposal.subset, keys)
+    yield from _repetitions("columns", [name_key(name) for name in proposal.columns])
+    yield from table_analyses().sample_problems(proposal.columns, proposal.complete, proposal.subset)
     for workload in proposal.workloads:
         if workload not in (usable := _table_workloads()):
             yield f"workloads: {workload!r} cannot run in a project; use {' or '.join(usable)}"
@@ -155,29 +120,14 @@ def _own_problems(proposal: Proposal, now: datetime) -> Iterator[str]:
 
 
 def _table_workloads() -> list[str]:
-    others = {owner for model, owner in WORKLOAD_OF_MODEL.items() if model_traits(model).data_set not in (None, TABLE)}
-    return [workload for workload in WORKLOAD_PARTS if workload not in others]
+    """Return the installed workloads whose jobs read a table. Each has an algorithm, which a researcher asks for."""
+    return sorted(filter(is_installed, WORKLOAD_OF_ALGORITHM.values()))
 
 
 def _repetitions(field: str, names: Collection[str]) -> Iterator[str]:
     for name, count in Counter(names).items():
         if count > 1:
             yield f"{field}: {name!r} is listed twice; remove one"
-
-
-def _subset_problems(subset: str, keys: Collection[str]) -> Iterator[str]:
-    try:
-        tree = parse(subset)
-        functions.check(tree)
-    except FormulaError as error:
-        yield f"subset: {error}"
-        return
-    if not tree.columns:
-        yield f"subset: {tree.text} reads no column; write a condition such as age >= 18"
-    elif tree.is_call("+", "-", "*", "/", "^"):
-        yield f"subset: {tree.text} is not a condition; compare it, as in age >= 18"
-    for key in sorted(tree.columns.difference(keys)):
-        yield f"subset: {key!r} is not among the columns; {_hint(key, keys, 'add it there, or put a value in quotes')}"
 
 
 def _researcher_problems(proposal: Proposal, consortium: Consortium) -> Iterator[str]:
@@ -192,7 +142,7 @@ def _researcher_problems(proposal: Proposal, consortium: Consortium) -> Iterator
             yield f"researchers: {name} has not logged in yet; {remedy}"
         else:
             remedy = f"run `fedjob federation invite {consortium.name} --researcher {name}`"
-            yield f"researchers: {name} is not invited; {_hint(name, researchers.sites, remedy)}"
+            yield f"researchers: {name} is not invited; {with_close_match(name, researchers.sites, remedy)}"
 
 
 def _catalogue_problems(proposal: Proposal, sites: tuple[str, ...], consortium: Consortium) -> Iterator[str]:
@@ -213,13 +163,7 @@ def _catalogue_problems(proposal: Proposal, sites: tuple[str, ...], consortium: 
     if sites_by_problem:
         return
     offered = offered_columns({site: consortium.offers[site] for site in sites}, proposal.data)
-    for name in proposal.columns:
-        by_site = offered.get(name_key(name))
-        if by_site is None:
-            hint = _hint(name_key(name), offered, f"they offer {shortened(list(offered), 20)}")
-            yield f"columns: no site offers {name!r}; {hint}"
-        elif difference := _column_problem(by_site, sites):
-            yield f"columns: {name!r} {difference}"
+    yield from table_analyses().column_problems(proposal.columns, offered, sites)
 
 
 def _offer_problem(site: str, data: str, consortium: Consortium) -> tuple[str, str] | None:
@@ -236,21 +180,6 @@ def _offer_problem(site: str, data: str, consortium: Consortium) -> tuple[str, s
         return "data", f"{data!r} has the format {offer.data[data].format}; a project needs a {TABLE}"
     if offer.data[data].columns is None:
         return "data", f"the offer of {data!r} lists no columns; ask the site to add them to its policy"
-    return None
-
-
-def _column_problem(by_site: Mapping[str, OfferedColumn], sites: tuple[str, ...]) -> str | None:
-    if lacking := [site for site in sites if site not in by_site]:
-        return f"is not offered by {shortened(lacking, MAX_SHOWN)}; remove it, or ask for it there"
-    units = {unit_key(column.unit): f"{column.unit!r} at {site}" for site, column in by_site.items() if column.unit}
-    if len(units) > 1:
-        remedy = "ask a site to convert it with factor and unit in its policy's offer"
-        return f"has the units {shortened(list(units.values()), MAX_SHOWN)}; {remedy}"
-    kinds = _kinds(by_site.values())
-    if len(kinds) > 1 and kinds != {Kind.NUMBER, Kind.CATEGORY}:  # numbers can be read as categories
-        return f"has the kinds {' and '.join(sorted(kinds))}; ask the sites to agree on one in their offers"
-    if len(_levels(by_site.values())) > MAX_LEVELS:
-        return f"has more than {MAX_LEVELS} categories; remove it, or ask the sites to merge them"
     return None
 
 
@@ -276,8 +205,3 @@ def _sample_problems(proposal: Proposal, agreed: Project) -> Iterator[str]:
         yield f"subset: {problem}; {remedy}, and {instead}"
     if agreed.refresh and (proposal.refresh is None or proposal.refresh < agreed.refresh):
         yield f"refresh: cannot go back; keep {agreed.refresh}, or name a later day"
-
-
-def _hint(name: str, known: Collection[str], otherwise: str) -> str:
-    matches = get_close_matches(name, list(known), n=1, cutoff=0.75)
-    return f"{otherwise} (did you mean {matches[0]!r}?)" if matches else otherwise

@@ -30,7 +30,7 @@ class CauseTable(LifeTable):
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         sums = super().ask(memory)
         competing = sent.curves.sum(sums["events"].shape, about="the competing events of each group at each time")
-        return {**sums, **sent.competing_event.also({"competing": competing})}
+        return {**sums, **sent.competing_event.added_to({"competing": competing})}
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -84,11 +84,11 @@ class SumKind:
         """Declare a sum of this kind."""
         return StudySum(shape, about=about, kinds=(self,))
 
-    def also(self, sums: Mapping[str, StudySum]) -> dict[str, StudySum]:
+    def added_to(self, sums: Mapping[str, StudySum]) -> dict[str, StudySum]:
         """Add this kind to the sums of another computation, such as a fit that runs without one site."""
-        return {name: self._added_to(each) for name, each in sums.items()}
+        return {name: self._with_this_kind(each) for name, each in sums.items()}
 
-    def _added_to(self, each: StudySum) -> StudySum:
+    def _with_this_kind(self, each: StudySum) -> StudySum:
         is_declared = isinstance(each, StudySum) and each.kinds  # any other sum has to reach the gate as it is
         return replace(each, kinds=(*each.kinds, self)) if is_declared else each
 

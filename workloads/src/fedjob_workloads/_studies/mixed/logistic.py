@@ -83,7 +83,7 @@ class MarginalFit(Estimator):
     @override
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if _has_start(memory):
-            return sent.random_intercept.also(self._newton.ask(memory))
+            return sent.random_intercept.added_to(self._newton.ask(memory))
         if not _has_candidates(memory):
             return self.pooled.ask(within(memory, _POOLED))
         count, size = memory["candidates"].shape

@@ -255,7 +255,7 @@ class _Recalibration(Task):
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
         if not memory.get("is-checked", not self.tilt):  # the first stage has checked the plain predictors
             return {STEEP: sent.validation.sum(about="whether the next step would put the weight on a few patients")}
-        return sent.validation.also(self.fit.ask(memory))
+        return sent.validation.added_to(self.fit.ask(memory))
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -1,7 +1,11 @@
 """Fit a study's model to all sites but one, for an internal-external cross-validation.
 
-The ordinary tasks run once more under other names, and the site that is left out adds zeros. Totals with and without
-it differ by its own sums, which undoes its masks. So each site must allow estimates of its own.
+The validation then tests that model on the site that was left out. A *task* is a computation over several rounds, such
+as a fit, and its *memory* is what it has stored so far. To leave out client 2, the task ``fit`` runs once more as
+``site-2-out-fit``, and that client adds zeros to its sums.
+
+Totals with and without a site differ by its own sums, which undoes its masks. So each site must allow estimates of its
+own.
 """
 
 from collections.abc import Mapping
@@ -19,7 +23,7 @@ from fedjob_workloads._studies.rounds.view import CENSUS, DESIGN, View
 
 
 class ViewWithout(View):
-    """A study's columns and levels, with the memories of the tasks that leave out one site."""
+    """The study without one site. It shares the counts and the design of the whole, but has its own other tasks."""
 
     def __init__(self, whole: View, client: int) -> None:
         super().__init__(whole.census, {CENSUS: whole.counts})
@@ -31,7 +35,7 @@ class ViewWithout(View):
         return self._whole.memory(task if task in (CENSUS, DESIGN) else self._name(task))
 
     def renamed(self, tasks: Mapping[str, Task]) -> dict[str, Task]:
-        """Return some tasks as the whole study has to list them."""
+        """Return tasks for the whole study to run: with names of their own, and without the site's rows."""
         others = frozenset(self.sites) - {self._client}
         return {self._name(name): AtSomeSites(task, others) for name, task in tasks.items()}
 
@@ -48,7 +52,8 @@ class AtSomeSites(Task):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
-        return sent.at_some_sites.also(self.task.ask(memory))
+        # Each sum keeps its own kinds, and gets one more, which the site's gate admits only with its consent.
+        return sent.at_some_sites.added_to(self.task.ask(memory))
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:

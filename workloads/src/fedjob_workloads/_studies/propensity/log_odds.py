@@ -33,7 +33,7 @@ class TreatmentFit(NewtonFit):
 
     @override
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
-        return sent.weights.also(super().ask(memory))
+        return sent.weights.added_to(super().ask(memory))
 
     @override
     def _step(self, memory: Memory, parameters: Floats, derivatives: Derivatives) -> Memory:

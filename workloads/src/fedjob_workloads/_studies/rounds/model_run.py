@@ -42,7 +42,7 @@ class OpenTask(NamedTuple):
 
     def contribute(self, model: str, frame: Frame, gate: Gate) -> Memory:
         """Return a site's part of each sum, if its gate lets them pass."""
-        sums = self.sums if model == MAIN else sent.further_model.also(self.sums)
+        sums = self.sums if model == MAIN else sent.further_model.added_to(self.sums)
         has_consent = gate.admit_sums(model, frame, sums)
         if isinstance(self.task, Census):
             return self.task.contribute(frame)

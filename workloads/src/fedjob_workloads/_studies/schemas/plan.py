@@ -17,6 +17,7 @@ from pydantic.alias_generators import to_camel
 from fedjob_protocol.wire import Line, Message
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.validation import spelt_out
+from fedjob_workloads._tables.formula.derived import as_entries
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.terms import expand
 from fedjob_workloads._tables.formula.tree import Node
@@ -56,9 +57,6 @@ def in_model(name: str, message: str) -> str:
 def as_in_manifest(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return a study's settings with lists in place of mappings by name, and of single values."""
     converted = {name: _in_full(name, value) for name, value in settings.items()}
-    derived = settings.get("derived")
-    if isinstance(derived, Mapping):
-        converted["derived"] = [{"name": name, "expression": expression} for name, expression in derived.items()]
     models = settings.get("models")
     if isinstance(models, Mapping):
         models = [_named(name, model) for name, model in models.items()]
@@ -68,6 +66,8 @@ def as_in_manifest(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _in_full(name: str, value: object) -> object:
+    if name == "derived":
+        return as_entries(value)
     if name == "validation":
         return spelt_out(value)
     is_single = isinstance(value, str | Real)

@@ -60,7 +60,7 @@ class _Cause(NamedTuple):
 class _CompetingFit(CoxFit):
     @override
     def ask(self, memory: Memory) -> Mapping[str, StudySum]:
-        return sent.competing_event.also(super().ask(memory))
+        return sent.competing_event.added_to(super().ask(memory))
 
 
 class CompetingSection(Section):

@@ -15,6 +15,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import count_patients
+from fedjob_workloads._studies.analyses import ComparedStudy
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project.parts import hidden_conditions, parsed
@@ -39,7 +40,8 @@ def conditions_of(analyses: Iterable[NamedAnalysis]) -> dict[str, list[str]]:
     """Return the key of each condition, with the names of the analyses that have it. New ones come first."""
     uses: dict[str, list[str]] = defaultdict(list)
     for each in sorted(analyses, key=lambda each: not each.is_new):
-        models = each.analysis.study.selections().values() if each.analysis.study else ()
+        study = each.analysis.study
+        models = study.parameters.selections().values() if isinstance(study, ComparedStudy) else ()
         for key in dict.fromkeys(condition.key for model in models for condition in _conditions(model)):
             uses[key].append(f"{each.name} (new)" if each.is_new else each.name)
     return uses

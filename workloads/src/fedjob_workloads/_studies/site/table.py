@@ -40,7 +40,7 @@ from fedjob_workloads._studies.design.factors import factors_by_model, factors_o
 from fedjob_workloads._studies.design.model_frame import Consent, Family, Frame, model_frame
 from fedjob_workloads._studies.design.table_parameters import contradictions
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.inputs.declaration import figures_of
+from fedjob_workloads._studies.inputs.outline_kinds import figures_of
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.schemas.inputs import AskedInputs, StudyInput
 from fedjob_workloads._studies.schemas.outcomes import AskedOutcomes, OutcomeCounts

@@ -84,7 +84,7 @@ class PeriodLikelihood(Likelihood):
             sums |= prefixed(name, _without_derivatives(own))
             if "loss" in own:
                 sums |= joint
-        return sent.periods.also(sums)
+        return sent.periods.added_to(sums)
 
     @override
     def contribute(self, parameters: Floats, interim: Memory, frame: Frame) -> Mapping[str, Any]:

@@ -8,7 +8,7 @@ A definition may use other derived columns, whether they are listed before or af
 
 from collections.abc import Iterable, Mapping, Sequence
 from graphlib import CycleError, TopologicalSorter
-from typing import Final
+from typing import Any, Final
 
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.formula import functions
@@ -33,6 +33,13 @@ def defined(named: Sequence[tuple[str, Node]]) -> tuple[DerivedColumn, ...]:
             raise FormulaError(f"{twin.alias} and {name} have the same definition; keep one of them")
         by_expression[derived.key] = derived
     return tuple(by_expression.values())
+
+
+def as_entries(derived: Any) -> Any:
+    """Return the setting ``derived`` as a manifest has it: with a list in place of a mapping by name."""
+    if not isinstance(derived, Mapping):
+        return derived
+    return [{"name": name, "expression": expression} for name, expression in derived.items()]
 
 
 def resolved(tree: Node, derived: Iterable[DerivedColumn]) -> Node:

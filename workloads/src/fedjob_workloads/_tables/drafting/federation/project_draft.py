@@ -18,10 +18,10 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._build.requested_job import UnfitRequestError, parse_analysis, requested_job, subject_of
 from fedjob_protocol._federation.project_api import ProjectView
-from fedjob_protocol._federation.project_derived import with_derived
 from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.listing.derived import with_derived
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ def draft_in_project(federation: str, view: ProjectView, request: TablesRequest)
         secure=len(project.sites) >= MIN_PARTIES,
         project=project.name,
     )
-    draft = draft_from(source, replace(request, study=with_derived(request.study, project.definitions)))
+    draft = draft_from(source, replace(request, study=with_derived(request.study, project.derived)))
     check_covered(check_document(draft.document).spec, project)
     return draft
 

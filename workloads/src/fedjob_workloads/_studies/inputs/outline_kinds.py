@@ -1,4 +1,9 @@
-"""Declare the figures of a site's outline."""
+"""Tell a site's gate what kinds of figures an outline contains.
+
+The outline is the message in which a site describes the inputs of a study before round 1, for example by their rounded
+quartiles. The gate lets a figure leave only if it has a *kind*: an entry of `sent`, with its lines on the steward's
+consent screen and the consent that it needs. So a new field of `InputOutline` is refused until it is listed here.
+"""
 
 from collections.abc import Iterator
 from typing import Final
@@ -19,10 +24,11 @@ _KINDS: Final = {
     "lacking_values": sent.input_codes,
     "rows": sent.counts,
 }
+"""The kind of each field of `InputOutline`."""
 
 
 def figures_of(outline: SiteOutline) -> Iterator[tuple[str, SumKind | None]]:
-    """Yield each field that the site has filled for some input, with its kind; ``None`` if it has none."""
+    """Yield the name and the kind of each field that the site has filled; the kind is ``None`` if it is not listed."""
     if outline.rows.offered:
         yield "rows", sent.counts
     for described in outline.inputs:
