@@ -18,6 +18,7 @@ from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.workload import Sample
+from fedjob_workloads._studies.analyses import ComparedStudy
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
 
@@ -187,7 +188,8 @@ def test_a_setting_that_is_added_later_counts():
         trimming: float = 0.0
 
     listed = ListedAnalysis(name="it", formula="ill ~ age").analysis("patients")
-    plain, trimmed = (replace(listed, study=Later(formula="ill ~ age", trimming=share)) for share in (0, 0.1))
+    studies = [ComparedStudy(Later(formula="ill ~ age", trimming=share)) for share in (0, 0.1)]
+    plain, trimmed = (replace(listed, study=study) for study in studies)
     assert covers(trimmed, trimmed, Sample())
     assert not covers(plain, trimmed, Sample())
 
