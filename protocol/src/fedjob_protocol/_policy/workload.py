@@ -21,7 +21,7 @@ from fedjob_protocol._policy.output import OutputGroup
 from fedjob_protocol._policy.terms import Consents, Objection, SiteTerms
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._registry.builtin import MODELS
-from fedjob_protocol._registry.workloads import all_parts, load_part, workloads_of
+from fedjob_protocol._registry.workloads import MissingWorkloadError, all_parts, load_part, workloads_of
 from fedjob_protocol.config import ClientConfig, ModelConfig
 from fedjob_protocol.wire import Message
 
@@ -156,12 +156,10 @@ class WorkloadPolicy:
 
 
 class _MissingPolicy(WorkloadPolicy):
-    """Stands in for a workload without ``policy.py``. The defaults would accept figures that nobody has described."""
+    """Stands in for a ``policy.py`` that is absent. The defaults would accept figures that nobody has described."""
 
-    def __init__(self, workload: str) -> None:
-        self._objection = Objection(
-            f"algorithms: the workload {workload} does not say what leaves a site; use another model or algorithm"
-        )
+    def __init__(self, problem: str) -> None:
+        self._objection = Objection(f"algorithms: {problem}")
 
     @override
     def objections(self, job: ClientConfig, terms: SiteTerms) -> Iterable[Objection]:
@@ -176,7 +174,16 @@ def policies_of(job: ClientConfig) -> list[WorkloadPolicy]:
     """Return the policy of the workload that owns a job's algorithm, and then of the one that owns its model."""
     built_in_model = job.model.name if job.trainer is None else None
     workloads = reversed(workloads_of(built_in_model, job.site_algorithm.name))
-    return [load_part(workload, "policy", WorkloadPolicy) or _MissingPolicy(workload) for workload in workloads]
+    return list(map(_policy_part, workloads))
+
+
+def _policy_part(workload: str) -> WorkloadPolicy:
+    try:
+        policy = load_part(workload, "policy", WorkloadPolicy)
+    except MissingWorkloadError as error:
+        return _MissingPolicy(str(error))
+    problem = f"the workload {workload} does not say what leaves a site; use another model or algorithm"
+    return policy or _MissingPolicy(problem)
 
 
 def policy_of(job: ClientConfig) -> WorkloadPolicy:
