@@ -16,7 +16,7 @@ from fedjob_protocol._federation.projects import COORDINATOR, REFRESH_RULE, Proj
 from fedjob_protocol._policy.workload import WorkloadPolicy
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_protocol._registry.builtin import WORKLOAD_PARTS
-from fedjob_protocol._registry.workloads import load_part
+from fedjob_protocol._registry.workloads import is_installed, load_part
 
 
 def described(project: Project, policy: SitePolicy, federation: Iterable[str]) -> list[Section]:
@@ -143,7 +143,9 @@ def _sent(project: Project) -> Iterator[str]:
 
 
 def _explained(workload: str) -> str:
-    policy = load_part(workload, "policy", WorkloadPolicy) if workload in WORKLOAD_PARTS else None
+    policy = (
+        load_part(workload, "policy", WorkloadPolicy) if workload in WORKLOAD_PARTS and is_installed(workload) else None
+    )
     return f"{workload} ({policy.explanation})" if policy and policy.explanation else workload
 
 

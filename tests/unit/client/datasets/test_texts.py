@@ -9,7 +9,7 @@ import pyarrow.parquet
 import pytest
 
 from fedjob_client._datasets.examples import PromptAnswer
-from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._datasets.offer import Offer, OfferedData
 from fedjob_client.errors import ClientError, DataError, RefusedError, public_message
 from fedjob_workloads._tables.media.text_files import read_texts
 from tests.support.example_sites import alone, client, jsonl, surveyed
@@ -149,8 +149,8 @@ def test_inputs_need_neither_labels_nor_answers_and_keep_their_rows(tmp_path):
     assert list(read_texts(jsonl(tmp_path / "a.jsonl", [{"messages": CHAT[:1]}]), {})) == [CHAT[:1]]
 
 
-def offered(path, parameters, *, chosen=(), strict=None):
-    terms = {"columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True, "strict": strict or {}}
+def offered(path, parameters, *, chosen=(), withheld=()):
+    terms = {"columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True, "withheld": withheld}
     offer = Offer(own=parameters.keys() - {*chosen}, chosen=chosen, **terms)
     return OfferedData(name="texts", path=str(path), parameters=parameters, offer=offer)
 
@@ -165,6 +165,6 @@ def test_a_job_cannot_use_what_a_member_withholds(tmp_path):
         client(offered(path, LABELLED | {"ignore": ["urgent"]}))
     assert public_message(raised.value) == "its file has no column 'urgent' for the label"
     with pytest.raises(DataError, match="no column 'note'"):
-        client(offered(path, LABELLED, strict=StrictTerms(withheld={"note"})))
+        client(offered(path, LABELLED, withheld={"note"}))
     with pytest.raises(RefusedError, match="only the site's policy may set heldOut"):
-        client(offered(path, LABELLED | {"heldOut": 0.1}, chosen={"heldOut"}, strict=StrictTerms()))
+        client(offered(path, LABELLED | {"heldOut": 0.1}, chosen={"heldOut"}))

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._datasets.offer import Offer, OfferedData
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._statistics.interface import Inquiry
 from fedjob_protocol._tables.summary import Question, SurveyedSite
@@ -219,8 +219,8 @@ def test_a_flag_of_few_rows_stays_in_the_log_of_a_member(tmp_path, caplog):
 
 def test_a_member_tells_nothing_of_columns_outside_its_offer(tmp_path):
     path = str(write_table(tmp_path / "own.csv", patients(0, patient_id=ROW // 3)))
-    terms = StrictTerms(offered={"age": {}, "ill": {}})
-    offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, has_custom_trainer=False, strict=terms)
+    terms = {"offered": {"age": {}, "ill": {}}}
+    offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, has_custom_trainer=False, **terms)
     data = OfferedData(name="table", path=path, parameters={"label": "ill", "ignore": ["ward", "room"]}, offer=offer)
     summary = summarise(SiteTable(data, "logistic"), Question(), OWN_CLIENT)
     assert (summary.repeated, summary.unmatched) == (None, ("room", "ward"))

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.offer import StrictTerms
+from fedjob_client._datasets.offer import Offer
 from fedjob_workloads._tables.strict.history import OverlapError, ProjectUse, RowHistory
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_workloads._tables.strict.whole_file import WholeFile
@@ -29,7 +29,8 @@ def part(file, first_id=None):
 
 def is_refused(folder, cohort, file, summed=("age",), data="export"):
     def use(file, data, project=None):
-        history = RowHistory(folder=folder, job="j", terms=StrictTerms(data=data), limits=Disclosure(), project=project)
+        offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, has_custom_trainer=False, data=data)
+        history = RowHistory(folder=folder, job="j", offer=offer, limits=Disclosure(), project=project)
         history.use(file, [RowSet(ANALYSED, np.arange(file.rows))])
 
     use(cohort, "patients", ProjectUse(key="k", name="risk", columns=("age", "ill")))

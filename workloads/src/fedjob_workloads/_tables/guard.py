@@ -36,8 +36,8 @@ class TablesGuard(WorkloadGuard):
         assert isinstance(table, TableTrainer)
         if awaits_clearance(table):  # the table is closed, so go by the job
             offer = table.table_source.offer
-            if offer and offer.strict.offered:
-                subject["columns"] = sorted(filter(column_filter(asked), offer.strict.offered))
+            if offer and offer.offered:
+                subject["columns"] = sorted(filter(column_filter(asked), offer.offered))
             return
         if table.has_examples:
             parameters = table.config.data.parameters

@@ -19,36 +19,6 @@ from fedjob_protocol.config import DataConfig
 from fedjob_protocol.wire import Message
 
 
-class StrictTerms(Message):
-    """A policy's terms for the columns of one file, and for the studies on it."""
-
-    data: str = ""
-    """The policy's name for the file."""
-    withheld: frozenset[str] = frozenset()
-    """Keys of the columns in the policy's ``ignore``."""
-    ignored_by_job: frozenset[str] = frozenset()
-    """Keys of the columns in the job's ``ignore``."""
-    offered: Mapping[str, ColumnTerms] | None = None
-    """The columns in the policy's ``offer``, by key; ``None`` if it offers all that it does not withhold."""
-    trainers: tuple[str, ...] = ()
-    """The models and trainers that the policy allows."""
-    allows_site_estimates: bool = True
-    """True if an estimate from this site's rows alone may leave it."""
-
-    def shows(self, key: str) -> bool:
-        """Return whether jobs may see a column."""
-        if key in self.withheld:
-            return False
-        return self.offered is None or key in self.offered
-
-    @property
-    def categorical(self) -> frozenset[str]:
-        """Keys of the columns that are offered as categories."""
-        if self.offered is None:
-            return frozenset()
-        return frozenset(key for key, terms in self.offered.items() if terms.kind is Kind.CATEGORY)
-
-
 class Offer(Message):
     """A site's terms for one job. Readers trust the site's parameters, but not the job's."""
 
@@ -66,11 +36,35 @@ class Offer(Message):
     """True if the job runs a user's trainer, and not a built-in model."""
     demands_group: bool = True
     """True if a column that repeats like an id is refused. Under a budget for the rows, no refusal may tell of them."""
-    strict: StrictTerms = StrictTerms()
+    data: str = ""
+    """The policy's name for the file."""
+    withheld: frozenset[str] = frozenset()
+    """Keys of the columns in the policy's ``ignore``."""
+    ignored_by_job: frozenset[str] = frozenset()
+    """Keys of the columns in the job's ``ignore``."""
+    offered: Mapping[str, ColumnTerms] | None = None
+    """The columns in the policy's ``offer``, by key; ``None`` if it offers all that it does not withhold."""
+    trainers: tuple[str, ...] = ()
+    """The models and trainers that the policy allows."""
+    allows_site_estimates: bool = True
+    """True if an estimate from this site's rows alone may leave it."""
     is_exception: bool = False
     """True if the steward has granted this job an exception from the rules of its project."""
     last_epoch: int | None = None
     """Set if the job gets its project's cohort without the rows that were added after this epoch."""
+
+    def shows(self, key: str) -> bool:
+        """Return whether jobs may see a column."""
+        if key in self.withheld:
+            return False
+        return self.offered is None or key in self.offered
+
+    @property
+    def categorical(self) -> frozenset[str]:
+        """Keys of the columns that are offered as categories."""
+        if self.offered is None:
+            return frozenset()
+        return frozenset(key for key, terms in self.offered.items() if terms.kind is Kind.CATEGORY)
 
     @property
     def released(self) -> frozenset[str | int]:

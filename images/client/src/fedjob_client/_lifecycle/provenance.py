@@ -218,12 +218,12 @@ def _reading_rules(config: ClientConfig) -> dict[str, object]:
     """
     rules = {name: value for name, value in config.data.parameters.items() if name not in TEST_PATHS}
     offer = offer_of(config.data)
-    if not (offer and offer.strict.offered):
+    if not (offer and offer.offered):
         return rules
     may_use = column_filter(config)
     may_use_all = not names_outcome(config)
     is_category = {}
-    for column_key, terms in offer.strict.offered.items():
+    for column_key, terms in offer.offered.items():
         if may_use_all or may_use(column_key):
             is_category[column_key] = terms.kind is Kind.CATEGORY
     for name in ("recode", "reference"):

@@ -19,9 +19,9 @@ from fedjob_protocol.config import ClientConfig, DataConfig
 def visible_columns(data: DataConfig) -> tuple[str, ...] | None:
     """Return the columns that exist for a permitted job; ``None`` if the policy does not list them."""
     offer = offer_of(data)
-    if offer is None or offer.strict.offered is None:
+    if offer is None or offer.offered is None:
         return None
-    return tuple(sorted(key for key in offer.strict.offered if offer.strict.shows(key)))
+    return tuple(sorted(key for key in offer.offered if offer.shows(key)))
 
 
 def check_named(wanted: ClientConfig, offered: Collection[str]) -> None:

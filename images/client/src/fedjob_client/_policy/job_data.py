@@ -8,7 +8,7 @@ job. A job's parameters may be guesses about the rows, so the reader must not co
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._datasets.offer import Offer, OfferedData
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.cohort_state import COHORT_FILE, definition_of, read_state
 from fedjob_client._policy.columns import column_terms, rule_digests
@@ -180,7 +180,12 @@ def site_offer_terms(site: SitePolicy, name: str, wanted: ClientConfig | None = 
         min_cell=_min_cell(site, name),
         has_custom_trainer=wanted is not None and wanted.trainer is not None,
         demands_group=name not in site.require.record_privacy,
-        strict=_strict_terms(site, name, by_site, by_job),
+        data=name,
+        withheld=_ignored_keys(by_site),
+        ignored_by_job=_ignored_keys(by_job),
+        offered=column_terms(site, name) or None,
+        trainers=site.trainers,
+        allows_site_estimates=allows_site_estimates(site),
     )
 
 
@@ -195,17 +200,6 @@ def _columns_named_by_site(by_site: Mapping[str, Any]) -> frozenset[str]:
 def _ignored_keys(parameters: Mapping[str, Any]) -> frozenset[str]:
     ignored = parameters.get("ignore")  # for the site's own trainer, it may mean something else
     return frozenset(map(name_key, ignored)) if isinstance(ignored, list) else frozenset()
-
-
-def _strict_terms(site: SitePolicy, name: str, by_site: Mapping[str, Any], by_job: Mapping[str, Any]) -> StrictTerms:
-    return StrictTerms(
-        data=name,
-        withheld=_ignored_keys(by_site),
-        ignored_by_job=_ignored_keys(by_job),
-        offered=column_terms(site, name) or None,
-        trainers=site.trainers,
-        allows_site_estimates=allows_site_estimates(site),
-    )
 
 
 def _min_cell(site: SitePolicy, name: str) -> int:

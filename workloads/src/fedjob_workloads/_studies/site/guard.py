@@ -19,7 +19,7 @@ from dataclasses import replace
 
 from typing_extensions import override
 
-from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Dataset
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._tables.preparation import Preparation
@@ -45,8 +45,8 @@ class StudyGuard(TableGuard):
     source: StudySource
 
     @override
-    def check_file(self, offer: Offer, terms: StrictTerms) -> None:
-        super().check_file(offer, terms)
+    def check_file(self, offer: Offer) -> None:
+        super().check_file(offer)
         source = self.source
         assert source.strict_rules is not None
         site = source.site

@@ -105,7 +105,7 @@ class StudySource(TableSource):
         return Consent(
             min_cell=min_cell,
             event_times=self.limits.allow_event_times,
-            site_estimates=self.offer.strict.allows_site_estimates,
+            site_estimates=self.offer.allows_site_estimates,
             quantiles=self.limits.allow_quantiles,
             is_masked=is_masked,
             clearance=self.clearance,

@@ -150,7 +150,7 @@ class StrictRules:
 
     def _check_choice_of_sites(self, selection: Selection) -> None:
         """Ask for the consent also where no row is analysed, since the total without a site shows its part too."""
-        is_allowed = self.offer.strict.allows_site_estimates
+        is_allowed = self.offer.allows_site_estimates
         if omitting_sites(selection.parameters) and not is_allowed:
             raise RefusedError("; ".join(site_estimate_refusals(selection)))
 
@@ -161,7 +161,7 @@ class StrictRules:
         if parameters.model is None and formula.time is None:
             outcome = frame.values[formula.outcome.key]
             has_events = outcome.kind != "Number" or parameters.positive or np.isin(outcome.data, (0, 1)).all()
-            refuse(model_objections(self.offer.strict.trainers, "logistic" if has_events else "linear"))
+            refuse(model_objections(self.offer.trainers, "logistic" if has_events else "linear"))
 
     def _check_outcome(self, table: Table, selection: Selection) -> None:
         """If the policy sets label, time or event, refuse a study that has another column in that role."""

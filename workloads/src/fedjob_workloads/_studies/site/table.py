@@ -300,7 +300,7 @@ class StudyTable(SiteTable):
         """The columns that ``data.parameters`` or the site's offer make factors, whatever the formula says."""
         keys = column_keys([*self.settings.categorical, *self.settings.reference])
         if self._offer:
-            keys |= column_keys(self._offer.strict.categorical)
+            keys |= column_keys(self._offer.categorical)
         return keys
 
     def _offered_rows(self) -> Array:

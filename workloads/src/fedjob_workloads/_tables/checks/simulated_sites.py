@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client._datasets.offer import Offer, OfferedData, StrictTerms
+from fedjob_client._datasets.offer import Offer, OfferedData
 from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import DataError, SettingsError
@@ -51,7 +51,6 @@ def table_trainers(
 
 def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
     """Return the terms on which a site offers its table, if its policy leaves all data parameters to the job."""
-    strict = StrictTerms(allows_site_estimates=limits.allow_site_estimates is not False)
     return Offer(
         own=frozenset(),
         chosen=frozenset(parameters),
@@ -59,7 +58,7 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
         label_place=None,
         min_cell=limits.smallest_group,
         has_custom_trainer=False,
-        strict=strict,
+        allows_site_estimates=limits.allow_site_estimates is not False,
     )
 
 

@@ -165,7 +165,7 @@ def _check_none_returns(old: Cohort, source: SourceTable, excluded: Sequence[Pat
     has_new_rows = not np.isin(source.marks_by(old.origin.marked), old.seen).all()
     if has_new_rows and any(map(source.has_lost_track, excluded)):
         raise DataError(
-            f"without the patients' ids, a new row of {source.terms.data} cannot be told from the corrected row of a "
+            f"without the patients' ids, a new row of {source.offer.data} cannot be told from the corrected row of a "
             "removed patient; to go on, approve with a table that has no new or corrected rows; to use those, name a "
             f"column with ids as group in the policy, and {_NEW_PROJECT}"
         )

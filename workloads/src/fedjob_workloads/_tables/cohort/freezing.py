@@ -71,7 +71,7 @@ def candidate_of(
 
     whole = source.whole
     key_in_job = dict(zip(whole.keys_in_file, whole.keys, strict=True))
-    column_lists = [*recognising_columns(whole, source.terms), *_lists_in_history(order.state_dir)]
+    column_lists = [*recognising_columns(whole, source.offer), *_lists_in_history(order.state_dir)]
     cohort = Cohort(
         state=CohortState(version=1, definition=definition, rules=order.rules, flow=flow, missing=shares),
         project=project,

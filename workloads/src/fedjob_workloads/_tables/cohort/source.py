@@ -35,8 +35,7 @@ class SourceTable:
     """One reading of a source, for a new cohort or a ``stored`` one. Its methods raise `ClientError`."""
 
     def __init__(self, source: CohortSource, stored: Cohort | None = None) -> None:
-        self.terms = source.offer.strict
-        self._offer = source.offer
+        self.offer = source.offer
         keeps_types = stored is None or stored.origin.keeps_types
         file = Path(local_table(source.path, source.query))
         self._file = file if keeps_types else untyped_twin(file)
@@ -59,11 +58,11 @@ class SourceTable:
 
     def table(self, keys: frozenset[str]) -> Table:
         """Read some columns under all the rules that a job meets."""
-        self.whole.check_names(self.terms)
+        self.whole.check_names(self.offer)
         table = read_table(self._file, self.settings, self._wanted(keys))
         self._check_unchanged(table.rows)
         if lacking := keys - table.columns.keys():
-            problem = f"the policy offers no column {min(lacking)!r} of {self.terms.data}"
+            problem = f"the policy offers no column {min(lacking)!r} of {self.offer.data}"
             raise DataError(f"{problem}; offer it, or ask for a project without it")
         return table
 
@@ -103,12 +102,12 @@ class SourceTable:
 
     def keys_of(self, flags: Array) -> PatientKeys:
         """Return the hashes of some rows."""
-        return _keys(self.terms.data, self.origin, self.marks, self.whole.patients, flags)
+        return _keys(self.offer.data, self.origin, self.marks, self.whole.patients, flags)
 
     def _wanted(self, keys: frozenset[str] | None) -> Wanted:
         settings = self.settings
         wanted = Wanted(
-            expected=frozenset(key for key in self._offer.columns if not key.isdecimal()),
+            expected=frozenset(key for key in self.offer.columns if not key.isdecimal()),
             ignored=column_keys(settings.ignore),
             only=keys,
             categorical=column_keys(settings.categorical),
@@ -116,7 +115,7 @@ class SourceTable:
             dates=keys or frozenset(),
             groups=keys or frozenset(),
         )
-        return wanted.within(self._offer).with_roles(settings.group, settings.split)
+        return wanted.within(self.offer).with_roles(settings.group, settings.split)
 
     def _check_unchanged(self, rows: int) -> None:
         if rows != self.whole.rows or file_version(self._file) != self._version:

@@ -122,9 +122,7 @@ class Records:
         file_keys = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
         self._all_keys = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
         """The key of each column after renaming; empty for one whose name a renamed column has taken."""
-        self.keys = [
-            key for key in self._all_keys if key not in self._ignored and (not offer or offer.strict.shows(key))
-        ]
+        self.keys = [key for key in self._all_keys if key not in self._ignored and (not offer or offer.shows(key))]
         """The keys of the columns that the job may use."""
         self._check_ignored()
 

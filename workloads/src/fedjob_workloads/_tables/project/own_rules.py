@@ -150,7 +150,7 @@ class OwnRules:
         return RowHistory(
             folder=self._state_dir,
             job=source.config.job_name,
-            terms=source.offer.strict,
+            offer=source.offer,
             limits=limits,
             is_trial=is_trial,
             project=use,

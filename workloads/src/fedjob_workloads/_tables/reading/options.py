@@ -22,7 +22,7 @@ from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol.wire import Message
 
 if TYPE_CHECKING:
-    from fedjob_client._datasets.offer import Offer, StrictTerms
+    from fedjob_client._datasets.offer import Offer
 
 
 class FileFormat(Message):
@@ -132,18 +132,18 @@ class Wanted:
             released=offer.released,
             last_epoch=offer.last_epoch,
         )
-        return wanted.within_terms(offer.strict)
+        return wanted.within_terms(offer)
 
-    def within_terms(self, terms: "StrictTerms") -> "Wanted":
+    def within_terms(self, offer: "Offer") -> "Wanted":
         """Return hints by which only the offered columns exist for the job."""
-        if terms.offered is None:
+        if offer.offered is None:
             return self
-        offered_keys = frozenset(terms.offered)
+        offered_keys = frozenset(offer.offered)
         header_names = {key for key in offered_keys if not key.isdecimal()}  # a number is a column's position
         readable = offered_keys if self.only is None else self.only & offered_keys
         # Ignoring a column that `recode` renames is an error, which would confirm a guess at its name in the file.
-        ignorable = offered_keys | terms.withheld
-        offered_as_categories = terms.categorical - self.numeric
+        ignorable = offered_keys | offer.withheld
+        offered_as_categories = offer.categorical - self.numeric
         return replace(
             self,
             expected=self.expected | header_names,
@@ -151,7 +151,7 @@ class Wanted:
             only=readable,
             categorical=self.categorical | offered_as_categories,
             groups=self.groups & offered_keys,
-            offered=terms.offered,
+            offered=offer.offered,
         )
 
     def knows(self, key: str) -> bool:

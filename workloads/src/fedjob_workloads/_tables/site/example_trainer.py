@@ -13,7 +13,7 @@ from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
+from fedjob_client._datasets.offer import Offer, repeated_patients
 from fedjob_client._training.surveyed import PredictionInputs
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import ArchitectureError, ColumnError, RefusedError, SettingsError
@@ -127,18 +127,18 @@ class _ExampleGuard(TableGuard):
     """The checks of examples, whose only column is the label."""
 
     @override
-    def check_file(self, offer: Offer, terms: StrictTerms) -> None:
+    def check_file(self, offer: Offer) -> None:
         """Refuse a job that sets data parameters at a site, except for ``classes``, and examples of unnamed patients.
 
         All jobs then use the same examples. If two differed by a few, a subtraction would show these.
         """
         if set_by_job := sorted(offer.chosen - {"classes"}):
-            raise RefusedError(f"data: only the site's policy may set {set_by_job[0]} of {terms.data}; remove it")
+            raise RefusedError(f"data: only the site's policy may set {set_by_job[0]} of {offer.data}; remove it")
         if not offer.demands_group:
             return
         for key, ids in self.source.site.train.table.identifiers.items():  # there are none with ``group``
             if has_repeats(ids[ids >= 0]):
-                raise repeated_patients(key, terms.data)
+                raise repeated_patients(key, offer.data)
 
     @override
     def _check_combinations(self, train: Rows, preparation: Preparation) -> None:

@@ -18,7 +18,7 @@ from dataclasses import replace
 import numpy as np
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
-from fedjob_client._datasets.offer import Offer, StrictTerms
+from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array, Dataset
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
@@ -59,17 +59,17 @@ class TableGuard:
         self._own_study: OwnStudy | None = None
         """Set by a workload that lists its columns for the site's own ledger."""
 
-    def check_file(self, offer: Offer, terms: StrictTerms) -> None:
+    def check_file(self, offer: Offer) -> None:
         """Check that the file has the columns that a policy names, and offers those that the job lists."""
         data = self.source.config.data
         settings = table_settings(data)
         self._whole_file = read_whole(data, settings, offer, settings.group)
-        self._whole_file.check_names(terms)
+        self._whole_file.check_names(offer)
         set_by_job = offer.chosen
         if "categorical" in set_by_job:
-            self._whole_file.check_listed(map(name_key, settings.categorical), terms)
+            self._whole_file.check_listed(map(name_key, settings.categorical), offer)
         if "numeric" in set_by_job:
-            self._whole_file.check_listed(map(name_key, settings.numeric), terms)
+            self._whole_file.check_listed(map(name_key, settings.numeric), offer)
 
     def check_on_joining(self, summary: SiteSummary) -> None:
         """Check the model that this site's summary alone would give."""

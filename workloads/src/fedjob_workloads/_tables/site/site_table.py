@@ -128,7 +128,7 @@ class SiteTable:
 
     def offers(self, key: str) -> bool:
         """Return whether a job may learn of a column that is not ignored."""
-        return self._offer is None or self._offer.strict.shows(key)
+        return self._offer is None or self._offer.shows(key)
 
     def used(self, keys: Iterable[str]) -> tuple[Rows, Rows]:
         """Return the training and held-out rows for a model of these columns; raise `ColumnError` if none is left."""

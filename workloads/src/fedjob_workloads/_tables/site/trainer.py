@@ -102,7 +102,7 @@ class TableTrainer(SurveyedTrainer):
             return
         offer = self.table_source.offer
         if offer:
-            self._guard.check_file(offer, offer.strict)
+            self._guard.check_file(offer)
         if config.role is Role.EVALUATOR:
             self.site  # noqa: B018 - reading the table now reports its errors at the start
         elif config.role is Role.TRAINER:
@@ -132,7 +132,7 @@ class TableTrainer(SurveyedTrainer):
         guard = self._open(replace(self._job, clearance=clearance))
         source = guard.source
         if source.offer:
-            guard.check_file(source.offer, source.offer.strict)
+            guard.check_file(source.offer)
         source.site.design = source.site.design.model_copy(update={"clearance": clearance})
         if not clearance.is_pooled and not clearance.is_exception:
             summary = source.summarise(Question())

@@ -36,7 +36,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.offer import StrictTerms
+from fedjob_client._datasets.offer import Offer
 from fedjob_client._policy.pending_rows import PendingRows
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
@@ -150,7 +150,7 @@ class RowHistory:
 
     folder: Path
     job: str
-    terms: StrictTerms
+    offer: Offer
     """The policy's name for the file, and the columns that it offers."""
     limits: Disclosure
     is_trial: bool = False
@@ -186,7 +186,7 @@ class RowHistory:
                     self._check_similarity(overlap, counted_unit(file.patients), model)
             if study:
                 self._enter(database, file, study)
-            for columns in recognising_columns(file, self.terms):
+            for columns in recognising_columns(file, self.offer):
                 columns_json = json.dumps(columns)
                 for usage_by in models.values():
                     self._store(database, columns_json, usage_by(columns_json), file.summed)
@@ -204,7 +204,7 @@ class RowHistory:
     def _enter(self, database: sqlite3.Connection, file: WholeFile, study: OwnStudy) -> None:
         """Judge a study by the ledger of its data set. One that the policy exempts is entered all the same."""
         content = np.sort(_hasher(database, file)(sorted(file.cells)))
-        marks = (name_mark(self.terms.data), *self.marks, f"content {_digest(content.tobytes())}")
+        marks = (name_mark(self.offer.data), *self.marks, f"content {_digest(content.tobytes())}")
         is_judged = is_judged_by_ledger(self.limits)
         if is_judged:
             judge_with_earlier(study, studies_on(database, marks), self.limits.min_cell)
@@ -245,7 +245,7 @@ class RowHistory:
 
     def _present(self, database: sqlite3.Connection, file: WholeFile) -> PresentFile:
         digests_by = _hasher(database, file)
-        return PresentFile(file=file, data=self.terms.data, digests_by=digests_by, min_cell=self.limits.min_cell)
+        return PresentFile(file=file, data=self.offer.data, digests_by=digests_by, min_cell=self.limits.min_cell)
 
     def _projects_apart(self, database: sqlite3.Connection, file: WholeFile) -> set[str]:
         """Return the keys of the projects with other patients. Two cohorts of about one size would pass for similar."""
@@ -288,7 +288,7 @@ class RowHistory:
                     continue
                 old = _decoded(tokens, kinds, members, has_patients=is_by_patient)
                 new = usage_by(columns_json)
-                is_same_data = data_name == self.terms.data or has_similar_columns(file, keys)
+                is_same_data = data_name == self.offer.data or has_similar_columns(file, keys)
                 has_given_cover = project is not None and project.gives_cover
                 with_groups = has_given_cover or not self.limits.allow_small_groups
                 if is_same_project and any(each.is_in_ledger for each in (own, project) if each):
@@ -297,7 +297,7 @@ class RowHistory:
                 if is_similar or (concerns_project and have_equal_set(old, new, min_cell, is_same_data=is_same_data)):
                     earlier_columns = project.columns if project else _summed_by(database, digest)
                     shares_column = _may_share(earlier_columns, own.columns if own else file.summed)
-                    shares_column |= data_name != self.terms.data  # another offer may name the columns differently
+                    shares_column |= data_name != self.offer.data  # another offer may name the columns differently
                     yield _Overlap(job_name, accepted_at, project, is_similar, shares_column and not is_same_project)
 
     def _check_cover(self, overlap: _Overlap) -> None:
@@ -338,9 +338,9 @@ class RowHistory:
         kinds = json.dumps(usage.kinds)
         members = np.packbits(usage.members, axis=1).tobytes()
         use = self.project.model_dump_json() if self.project else None
-        digest = _digest(self.terms.data, columns_json, tokens, kinds, members, use)
+        digest = _digest(self.offer.data, columns_json, tokens, kinds, members, use)
         accepted_at = utc_now().isoformat(timespec="seconds")
-        entry = (digest, self.job, accepted_at, self.terms.data, file_digest, kinds, members)
+        entry = (digest, self.job, accepted_at, self.offer.data, file_digest, kinds, members)
         if self.project:
             skipped_by = self.project.key if self.project.is_in_ledger else ""
             in_project = (*entry, skipped_by, use)

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from fedjob_client._datasets.offer import StrictTerms
+from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_workloads._tables.strict.whole_file import WholeFile
@@ -66,12 +66,12 @@ class Usage:
         return np.asarray(owners[is_first])
 
 
-def recognising_columns(file: WholeFile, terms: StrictTerms) -> list[list[str]]:
+def recognising_columns(file: WholeFile, offer: Offer) -> list[list[str]]:
     """Return the lists of columns by which later jobs recognise a job's rows.
 
     A new export may change a column in every row, or number the patients anew, so no single list is enough.
     """
-    telling = file.telling_columns(terms)  # the offered columns that are not constant
+    telling = file.telling_columns(offer)  # the offered columns that are not constant
     key_in_job = dict(zip(file.keys_in_file, file.keys, strict=True))
     summed = [key for key in telling if key_in_job.get(key) in file.summed]
     lists = [telling]

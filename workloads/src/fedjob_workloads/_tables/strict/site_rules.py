@@ -68,12 +68,12 @@ def guard_rows(
         history = RowHistory(
             folder=folder,
             job=config.job_name,
-            terms=offer.strict,
+            offer=offer,
             limits=limits,
             is_trial=is_trial,
             pending=pending,
             continues_jobs=bool(project and ProjectHistory(project.folder).read().has_plain_sums),
-            marks=_marks(site, offer.strict.data),
+            marks=_marks(site, offer.data),
             cohort=cohort_conditions(definition_of(project.document)) if project else (),
         )
     if (examples := examples_of(trainer)) is not None:  # images or texts

@@ -4,7 +4,7 @@ The site's client does this once for each job, for two purposes. It checks that 
 exist, so that a renamed column does not escape ``ignore``. And it gives each cell a code, by which the site recognises
 the rows of earlier jobs. The codes stay at the site.
 
-The policy's *terms* say which columns are *offered* to jobs, and which are *withheld* by its ``ignore``.
+A policy says which columns are *offered* to jobs, and which are *withheld* by its ``ignore``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,7 +15,7 @@ import numpy as np
 from xxhash import xxh3_64_intdigest
 
 from fedjob_client._datasets.database_urls import untyped_twin
-from fedjob_client._datasets.offer import Offer, StrictTerms, repeated_patients
+from fedjob_client._datasets.offer import Offer, repeated_patients
 from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError
@@ -48,12 +48,12 @@ class WholeFile:
     mixed: Mapping[tuple[str, ...], Array] = field(default_factory=dict)
     """For a project's cohort, which lacks some columns of its source: the combined codes of lists with those."""
 
-    def telling_columns(self, terms: StrictTerms) -> list[str]:
+    def telling_columns(self, offer: Offer) -> list[str]:
         """Return the columns that jobs may see and that vary. A constant one, such as an export's date, is no help."""
         telling = []
         for key, codes in self.cells.items():
             is_renamed = key not in self.keys
-            is_visible = terms.shows(key) or is_renamed
+            is_visible = offer.shows(key) or is_renamed
             if not is_visible:
                 continue
             varies = (codes != codes[:1]).any()
@@ -61,23 +61,23 @@ class WholeFile:
                 telling.append(key)
         return sorted(telling)
 
-    def check_names(self, terms: StrictTerms) -> None:
+    def check_names(self, offer: Offer) -> None:
         """Raise `RefusedError` if the policy names a column that the file lacks, and so may have under a new name."""
         rule = "ignore"
-        lacking = terms.withheld - {*self.keys, *self.keys_in_file}
-        if terms.offered:
+        lacking = offer.withheld - {*self.keys, *self.keys_in_file}
+        if offer.offered:
             if lacking:  # this message omits the name, since jobs may learn only those that are offered
-                problem = f"the site's ignore names a column that the file of {terms.data} lacks"
+                problem = f"the site's ignore names a column that the file of {offer.data} lacks"
                 raise RefusedError(f"data: {problem}; correct or remove it in the site's policy")
             rule = "offer"
-            lacking = frozenset(terms.offered) - set(self.keys)
+            lacking = frozenset(offer.offered) - set(self.keys)
         if lacking:
-            problem = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {terms.data} lacks"
+            problem = f"the site's {rule} names {shortened(sorted(lacking), 3)}, which the file of {offer.data} lacks"
             raise RefusedError(f"data: {problem}; if the column has a new name, write that in the site's policy")
 
-    def check_listed(self, keys: Iterable[str], terms: StrictTerms) -> None:
+    def check_listed(self, keys: Iterable[str], offer: Offer) -> None:
         """Raise `ColumnError` if a job sets the kind of a column that is absent or withheld, alike for both."""
-        visible_keys = set(filter(terms.shows, self.keys))
+        visible_keys = set(filter(offer.shows, self.keys))
         lacking = sorted(set(keys) - visible_keys)
         if lacking:
             problem = f"its table has no column {lacking[0]!r} that categorical or numeric lists"
@@ -92,7 +92,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     """
     if path_of(data).name == COHORT_FILE:
         cohort = load_cohort(path_of(data).parent).until(offer.last_epoch)
-        return of_cohort(cohort, offer.strict.withheld)
+        return of_cohort(cohort, offer.withheld)
     from fedjob_workloads._tables.reading.columns import Columns  # noqa: PLC0415 - pyarrow, only after a fork
     from fedjob_workloads._tables.reading.formats import read_grid  # noqa: PLC0415
     from fedjob_workloads._tables.reading.recoding import recoded  # noqa: PLC0415
@@ -101,7 +101,7 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
     # Ask for no column yet, so that one which cannot be read is no error.
     wanted = Wanted(expected=header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
-    wanted = wanted.within_terms(offer.strict).with_roles(group)
+    wanted = wanted.within_terms(offer).with_roles(group)
     patients = None
     with naming(str(data.path)):  # puts the path before the message of an error
         grid = read_grid(untyped_twin(path_of(data)), form, wanted, notes=[])
@@ -110,9 +110,9 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
             group_position = place_of(renamed, wanted.group, "group", is_secret=True)
             patients = patient_keys(renamed, group_position, form, notes=[])
     if offer.demands_group:
-        place = repeated_id(renamed, form, patients, offer.released, offer.strict.categorical)
+        place = repeated_id(renamed, form, patients, offer.released, offer.categorical)
         if place is not None:
-            raise repeated_patients(renamed.name(place), offer.strict.data)
+            raise repeated_patients(renamed.name(place), offer.data)
     keys_in_file = tuple(name_key(grid.name(position)) for position in range(len(grid.columns)))
     keys = tuple(name_key(renamed.name(position)) for position in range(len(renamed.columns)))
 

@@ -165,8 +165,8 @@ def unmatched_keys(settings: TableParameters, table: Table, offer: Offer | None)
     if offer:
         # A job must not find a withheld column by guessing its name. So such a column counts as absent if the job
         # lists it, and as present if only the policy does.
-        known = set(filter(offer.strict.shows, known))
-        known |= offer.strict.withheld - offer.strict.ignored_by_job
+        known = set(filter(offer.shows, known))
+        known |= offer.withheld - offer.ignored_by_job
     return sorted(column_keys(settings.ignore) - known)
 
 
