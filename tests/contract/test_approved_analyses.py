@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from fedjob._manifest.reading import check_document
+from fedjob._manifest.request import CatalogueSource
 from fedjob_agent._approval.desk import Desk
 from fedjob_agent._approval.standing_limits import read_limits
 from fedjob_agent._commands.site_options import SiteOptions
@@ -28,7 +29,7 @@ from fedjob_operator._build.requested_job import requested_job
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_workloads._tables.api.listed import requested_tables
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project, draft_request
 from tests.support.parties import Member
 from tests.support.queries import Medians
@@ -77,7 +78,8 @@ class Site(ProjectSite):
         request, _ = requested_tables(a_project(), arguments, None)
         if arguments.get("model") == "logistic":
             request = replace(request, overrides=["spec.strategy.name=Newton"])
-        return self.scope(check_document(draft_for("heart", self.offers, request, data=None, secure=None).document))
+        source = CatalogueSource(federation="heart", offers=self.offers, data=None, secure=None)
+        return self.scope(check_document(draft_from(source, request).document))
 
     def scope(self, job):
         document = job.model_dump(mode="json", by_alias=True, exclude_unset=True)

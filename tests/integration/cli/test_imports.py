@@ -8,10 +8,10 @@ import subprocess
 import sys
 from importlib.util import find_spec
 
-from fedjob._local.processes import SURVEY
 from fedjob._manifest.reading import load_manifest, with_layout
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.state.roles import PodRole
+from fedjob_workloads._tables.drafting import SURVEY
 
 RECORDER = """
 import atexit, pathlib, runpy, sys

@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from fedjob._api.arguments import ClusterArguments, StrPath, cluster_of, plan_of
 from fedjob._api.display import heading
-from fedjob._api.job import Job, split_parameters
+from fedjob._api.job import Job
 from fedjob._api.project import Project
 from fedjob._api.records import Records
 from fedjob._api.run import Run
@@ -24,12 +24,11 @@ from fedjob._federation.overview import column_rows, job_lines, site_rows, term_
 from fedjob._federation.projects import access_beside, as_researcher, is_only_researcher
 from fedjob._federation.proposal_file import read_proposal
 from fedjob._local.locations import local_path
-from fedjob._manifest.baseline import with_baseline
-from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
+from fedjob._manifest.request import CatalogueSource
 from fedjob._observer import observer, warn
+from fedjob._tables import table_commands
 from fedjob_protocol._federation.admin_api import FederationView
 from fedjob_protocol._federation.catalogue import Catalogue
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
 
 
 class Federation:
@@ -137,31 +136,9 @@ class Federation:
                 compare the models.
             **parameters: As for `Job.from_tables`, such as `by` and `subset`, or `label` instead of a formula.
         """
-        data_parameters, study = split_parameters({"formula": formula, **parameters})
-        request: TablesRequest | OfferedExamplesRequest
-        if base is None:
-            if lora:
-                raise UsageError("lora needs the model to fine-tune; name it with base=")
-            request = TablesRequest(
-                tables=(), parameters=data_parameters, folder=Path.cwd(), model=model, privacy=privacy, study=study
-            )
-        else:
-            table_options = [*data_parameters, *study]
-            if model is not None:
-                table_options.append("model")
-            if table_options:
-                raise UsageError(
-                    f"{table_options[0]} cannot be used with base, since the sites describe their data; omit it"
-                )
-            request = OfferedExamplesRequest(base=base, lora=lora, privacy=privacy)
-        draft = draft_for(self.name, self._hub.offers(), request, data=data, secure=secure_aggregation)
-        job = Job.from_dict(with_baseline(draft.document, is_wanted=local_baseline)).replace(name=name)
-        warnings = [f"warning: {line}" for line in draft.warnings]
-        notes = [f"note: {line}" for line in draft.notes]
-        job.notes = (*warnings, *notes)
-        for line in draft.warnings:
-            warn(line)
-        return job
+        source = CatalogueSource(federation=self.name, offers=self._hub.offers(), data=data, secure=secure_aggregation)
+        arguments = {"formula": formula, "model": model, "base": base, "lora": lora, "privacy": privacy, **parameters}
+        return Job._drafted(table_commands().draft_offered(source, arguments), name, local_baseline=local_baseline)
 
     def submit(self, job: Job) -> Run:
         """Hand a job to `fedjob federation serve`, or to the federation's cluster.

@@ -1,9 +1,7 @@
 """The function `fedjob.fit`. It starts the job's fork server first, and imports the rest of the library meanwhile."""
 
 import os
-import tempfile
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fedjob._engine.fork_pool import borrowed_fork_server
@@ -48,35 +46,12 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
         DataError: If a table cannot be read, lacks a column, or does not fit the others.
         JobFailedError: If the job fails later. With `dir`, the error has the run.
     """
-    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch, borrowed_fork_server() as forks:
+    with borrowed_fork_server() as forks:
         with collector_paused():
             from fedjob._api.arguments import absolute  # noqa: PLC0415
-            from fedjob._api.job import tables_request  # noqa: PLC0415
-            from fedjob_workloads._tables.api.arguments import check_arguments  # noqa: PLC0415
-            from fedjob_workloads._tables.api.fit_run import FitRun  # noqa: PLC0415
-            from fedjob_workloads._tables.api.frame_parameters import with_frame_types  # noqa: PLC0415
-            from fedjob_workloads._tables.api.frames import errors_about_frames, site_files  # noqa: PLC0415
+            from fedjob._api.report import Report  # noqa: PLC0415
+            from fedjob._tables import FitCall, table_commands  # noqa: PLC0415
 
-        check_arguments(formula, parameters)
-        files, site_names, frames = site_files(tables, Path(scratch))
-        request = tables_request(
-            files,
-            {"formula": formula, **parameters},
-            model=model,
-            clients=clients,
-            privacy=privacy,
-            sites=sites,
-            site_names=site_names,
-        )
-        request, frame_warnings = with_frame_types(request, frames) if frames else (request, [])
-        run = FitRun(
-            request=request,
-            name=name,
-            local_baseline=local_baseline,
-            folder=absolute(dir) or Path(scratch, "run"),
-            is_kept=dir is not None,
-            forks=forks,
-            frame_warnings=frame_warnings,
-        )
-        with errors_about_frames(files, Path(scratch)):
-            return run.report()
+        arguments = {"formula": formula, "model": model, "clients": clients, "privacy": privacy, "sites": sites}
+        call = FitCall(tables, arguments | parameters, name, local_baseline, absolute(dir))
+        return Report(*table_commands().fit(call, forks))

@@ -11,9 +11,8 @@ import copy
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple, Self, Unpack, cast
+from typing import Any, Final, NamedTuple, Self, Unpack
 
-from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
 from fedjob._api.arguments import ClusterArguments, OnRound, RunArguments, StrPath, cluster_of, patterns_of, plan_of
@@ -24,13 +23,12 @@ from fedjob._api.trainers import locate, locate_strategy
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.checkout import checked_out, git_of
 from fedjob._local.code import Code
-from fedjob._local.locations import data_location, local_path, location, without_slash
+from fedjob._local.locations import local_path
 from fedjob._manifest.baseline import with_baseline
 from fedjob._manifest.checks import home_of, own_modules, runnable
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document, job_document, read_document
-from fedjob._manifest.request import Draft, ExamplesRequest, TablesRequest
 from fedjob._manifest.trial import run_trial
 from fedjob._manifest.workload import drafting_of
 from fedjob._manifest.writing import manifest_text
@@ -39,19 +37,13 @@ from fedjob._results.partition import class_count, count_readable, draw, padded
 from fedjob._results.privacy_forecast import Forecast, forecast
 from fedjob._results.review import review
 from fedjob._results.source import source_of
-from fedjob_operator._api.problems import Problem, field_names
+from fedjob._tables import ComparedData, NotedDraft, table_commands
+from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import federation_of, lacks_sites, num_clients, scripts_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
 from fedjob_protocol._messages.client_api import Survey
-from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS, TableSurvey
-from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.schemas.plan import as_in_manifest
-from fedjob_workloads._tables.api.arguments import check_methods
-from fedjob_workloads._tables.drafting.files import draft_examples, draft_tables
-from fedjob_workloads._tables.drafting.rehearsal import rehearse
-from fedjob_workloads._tables.drafting.survey_lines import findings, survey_rows
 
 _REPLICAS: Final = "spec.clientGroups[0].replicas"
 
@@ -70,84 +62,6 @@ class _Shortcuts(NamedTuple):
 def _json_value(value: object) -> Any:
     """Convert a value, such as a NumPy integer, to a type that a manifest can hold."""
     return merged(document=None, changes=value, model=None)
-
-
-def _table_parameters(parameters: Mapping[str, Any]) -> dict[str, Any]:
-    """Return parameters as a manifest has them, where a single name may stand for a list."""
-    data: dict[str, Any] = merged({}, parameters, DATA_SETS[TABLE])
-    for name in data.keys() & {"positive", "ignore", "categorical", "describe"}:
-        if not isinstance(data[name], list):
-            data[name] = [data[name]]
-    return data
-
-
-def split_parameters(parameters: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the parameters of the tables, and those of the study."""
-    _refuse_fields(parameters, "tables")
-    check_methods(parameters.get("formula"), parameters)
-    try:
-        in_full = as_in_manifest(parameters)
-    except ValueError as error:
-        raise UsageError(str(error)) from None
-    data = _table_parameters(in_full)
-    of_study = {*field_names(StudyParameters)} - {"positive"}  # tables have a parameter of that name too
-    study = {to_camel(key): data.pop(key) for key in [*data] if to_camel(key) in of_study}
-    return data, study
-
-
-def tables_request(
-    tables: StrPath | Iterable[StrPath],
-    parameters: Mapping[str, Any],
-    *,
-    model: str | None,
-    clients: int | None,
-    privacy: Mapping[str, Any] | None,
-    sites: Mapping[str, Mapping[str, Any]] | None,
-    site_names: Sequence[str] = (),
-) -> TablesRequest:
-    """Check the arguments of `Job.from_tables` or `fit`, and return them as the options of a draft."""
-    data, study = split_parameters(parameters)
-    # A DataFrame is kept whole and refused below; listing it would take its columns for files.
-    files = [tables] if isinstance(tables, str | os.PathLike) or hasattr(tables, "to_csv") else list(tables)
-    if not all(isinstance(file, str | os.PathLike) for file in files):
-        raise UsageError("tables are files, since each client reads its own; save a DataFrame with to_parquet")
-    is_by_site = isinstance(sites, Mapping) and all(isinstance(value, Mapping) for value in sites.values())
-    if sites is not None and not is_by_site:
-        raise UsageError('sites has the parameters of each site by its name, as in {"south": {"ignore": ["ward"]}}')
-    return TablesRequest(
-        tables=[data_location(cast("StrPath", file)) for file in files],
-        site_names=site_names,
-        parameters=data,
-        folder=Path.cwd(),
-        model=model,
-        clients=clients,
-        privacy=privacy,
-        study=study,
-        sites={site: _table_parameters(values) for site, values in (sites or {}).items()},
-    )
-
-
-def _refuse_fields(parameters: Mapping[str, Any], data: str) -> None:
-    if fields := sorted(parameters.keys() & FederatedJobSpec.model_fields.keys()):
-        raise UsageError(f"{fields[0]} is a field of the job, not of its {data}; add .replace({fields[0]}=…)")
-
-
-def _examples_request(
-    data: str, paths: Any, base: StrPath, parameters: Mapping[str, Any], **fields: Any
-) -> ExamplesRequest:
-    _refuse_fields(parameters, data)
-    # A mapping or a DataFrame is kept whole and refused below; listing it would take its keys for paths.
-    listed = [paths] if isinstance(paths, str | os.PathLike | Mapping) or hasattr(paths, "to_csv") else list(paths)
-    if not all(isinstance(path, str | os.PathLike) for path in listed):
-        raise UsageError(f"{data} is a list of paths, one for each site, since each client reads its own")
-    return ExamplesRequest(
-        data=data,
-        paths=[location(without_slash(path)) for path in listed],
-        base=base if isinstance(base, str) else str(local_path(base).absolute()),
-        folder=Path.cwd(),
-        parameters=merged({}, parameters, DATA_SETS[data]),
-        **fields,
-    )
 
 
 class Job:
@@ -247,9 +161,10 @@ class Job:
         """
         if isinstance(tables, Mapping):
             raise UsageError("tables is a list of files; each site is named after its file")
-        parameters = {"formula": formula, **parameters}
-        request = tables_request(tables, parameters, model=model, clients=clients, privacy=privacy, sites=sites)
-        return cls._drafted(draft_tables(request), name, local_baseline=local_baseline)
+        arguments = {"formula": formula, "model": model, "clients": clients, "privacy": privacy, "sites": sites}
+        return cls._drafted(
+            table_commands().draft(TABLE, tables, arguments | parameters), name, local_baseline=local_baseline
+        )
 
     @classmethod
     def from_images(
@@ -278,8 +193,8 @@ class Job:
             **parameters: `label`, `group` and the other [parameters](../training/data.md), also in
                 snake_case.
         """
-        request = _examples_request(IMAGES, images, base, parameters, lora=lora, clients=clients, privacy=privacy)
-        return cls._drafted(draft_examples(request), name, local_baseline=local_baseline)
+        arguments = {"base": base, "lora": lora, "clients": clients, "privacy": privacy, **parameters}
+        return cls._drafted(table_commands().draft(IMAGES, images, arguments), name, local_baseline=local_baseline)
 
     @classmethod
     def from_texts(
@@ -308,16 +223,14 @@ class Job:
             **parameters: `text`, `label`, `group` and the other [parameters](../training/data.md),
                 also in snake_case. Without `label`, the job tunes a language model.
         """
-        request = _examples_request(TEXTS, texts, base, parameters, lora=lora, clients=clients, privacy=privacy)
-        return cls._drafted(draft_examples(request), name, local_baseline=local_baseline)
+        arguments = {"base": base, "lora": lora, "clients": clients, "privacy": privacy, **parameters}
+        return cls._drafted(table_commands().draft(TEXTS, texts, arguments), name, local_baseline=local_baseline)
 
     @classmethod
-    def _drafted(cls, draft: Draft, name: str, *, local_baseline: bool) -> Self:
-        document = with_baseline(draft.document, is_wanted=local_baseline)
-        job = cls.from_dict(document).replace(name=name)
-        survey = draft.rehearsal.survey
-        job.notes = (*findings(survey), *(f"note: {note}" for note in draft.notes))
-        for line in (*survey.warnings, *(f"the job would fail: {error}" for error in survey.errors)):
+    def _drafted(cls, draft: NotedDraft, name: str, *, local_baseline: bool) -> Self:
+        job = cls.from_dict(with_baseline(draft.document, is_wanted=local_baseline)).replace(name=name)
+        job.notes = draft.lines
+        for line in draft.warnings:
             warn(line)
         return job
 
@@ -466,10 +379,13 @@ class Job:
 
         The result's `details.errors` lists the differences that would make the job fail.
         """
+        compared = self._compared_data()
+        return Records(compared.rows, details=compared.survey, notes=compared.findings)
+
+    def _compared_data(self) -> ComparedData:
         job, code, folder = runnable(self._job, self._code, self.folder)
         with code.import_path() as path:
-            survey = rehearse(job, folder, import_path=path).survey
-        return Records(survey_rows(survey), details=survey, notes=findings(survey))
+            return table_commands().compare(job, folder, path)
 
     def partition(self, *, plot: StrPath | None = None) -> Records[Survey]:
         """Count the examples of each client by class; `plot` names a PNG file for a bar chart."""

@@ -9,19 +9,17 @@ import os
 import re
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from fedjob._api.records import Records
-from fedjob._errors import FedjobError, UsageError
+from fedjob._errors import UsageError
 from fedjob._local.locations import Location, location
-from fedjob._observer import warn
+from fedjob._tables import table_commands
 from fedjob_protocol._storage.prediction_table import PredictedColumns
-from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._tables.api.frame_converter import is_frame, logical_error, plain_frame
 
 
 @contextmanager
@@ -33,24 +31,15 @@ def input_file(inputs: Any, *, by_name: bool) -> Iterator[Location | None]:
     if inputs is None or isinstance(inputs, str | os.PathLike):
         yield None if inputs is None else location(inputs)
         return
-    if by_name and hasattr(inputs, "to_frame") and hasattr(inputs, "iloc"):  # a pandas Series, which is one row
-        inputs = inputs.to_frame().T.infer_objects().reset_index(drop=True)
-    plain = plain_frame(inputs, "the data frame") if by_name and is_frame(inputs) else None
-    for warning in plain.warnings.values() if plain else ():
-        warn(warning)
-    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
+    is_series_or_frame = any(hasattr(inputs, name) for name in ("iloc", "to_parquet", "write_parquet"))
+    as_rows = table_commands().frame_rows if by_name and is_series_or_frame else nullcontext
+    with as_rows(inputs) as rows, tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         try:
-            file = _write(plain.rows() if plain else inputs, Path(scratch))
+            file = _write(rows, Path(scratch))
         except (TypeError, ValueError) as error:
             remedy = "use a file, a DataFrame, a list of mappings or an array"
             raise UsageError(f"inputs of type {type(inputs).__name__} cannot be used ({error}); {remedy}") from error
-        try:
-            yield file
-        except FedjobError as error:
-            for name in plain.logicals_from_r if plain else ():  # they were left out, which matters only if needed
-                if re.search(rf"(?<!\w){re.escape(name_key(name))}(?!\w)", error.message):
-                    raise logical_error(name) from error
-            raise
+        yield file
 
 
 def _write(inputs: Any, folder: Path) -> Path:

@@ -28,12 +28,10 @@ from fedjob._federation.request_waiting import RequestWaiter
 from fedjob._local.locations import location, written
 from fedjob._observer import observer, warn
 from fedjob._results.workload import FileFormat, workload_formats
+from fedjob._tables import table_commands
 from fedjob_operator._report.transfer import unpacked
 from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._federation.project_api import ProjectView, RequestView
-from fedjob_workloads._tables.api.arguments import check_project_arguments
-from fedjob_workloads._tables.api.listed import requested_tables
-from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
 
 _MISSING: Final = "missing_SITE is the rounded percentage of missing values, before incomplete rows are left out"
 
@@ -85,7 +83,8 @@ class Project:
         """
         waiter = RequestWaiter(self._access, self.name, timeout)
         arguments = {"formula": formula, "model": model, "privacy": privacy, **parameters}
-        report = self._report(waiter, *self._submit(waiter, arguments, name, exception, local_baseline=local_baseline))
+        arguments |= {"name": name, "exception": exception, "local_baseline": local_baseline}
+        report = self._report(waiter, *self._submit(waiter, arguments))
         for line in report.warnings:
             warn(line)
         return report
@@ -98,7 +97,7 @@ class Project:
         Request several that the project does not list, and each steward can approve them in one step.
         """
         waiter = RequestWaiter(self._access, self.name, None)
-        submitted, _ = self._submit(waiter, {"formula": formula, **arguments}, name, exception)
+        submitted, _ = self._submit(waiter, {"formula": formula, "name": name, "exception": exception, **arguments})
         return submitted.number
 
     def listed(self) -> Records[None]:
@@ -150,25 +149,14 @@ class Project:
         """Stop one of your analyses, unless it has ended."""
         self._access.cancel(self.name, self._request(number))
 
-    def _submit(
-        self,
-        waiter: RequestWaiter,
-        arguments: Mapping[str, Any],
-        name: str | None,
-        exception: str | None,
-        *,
-        local_baseline: bool = False,
-    ) -> tuple[RequestView, Sequence[str]]:
+    def _submit(self, waiter: RequestWaiter, arguments: Mapping[str, Any]) -> tuple[RequestView, Sequence[str]]:
         """Draft, sign and queue an analysis, and return it with the notes for its report."""
         access = self._access
-        parameters = {key: value for key, value in arguments.items() if key not in ("formula", "model", "privacy")}
-        check_project_arguments(arguments["formula"], parameters, exception)
         view = access.project(self.name)
-        request, name = requested_tables(view.project, arguments, name)
-        draft = draft_request(access.federation, view, request, name=name, local_baseline=local_baseline)
+        draft = table_commands().draft_request(access.federation, view, arguments)
         for line in draft.warnings:
             warn(line)
-        submission = access.signed(view.project, draft.analysis, draft.subject, exception)
+        submission = access.signed(view.project, draft.analysis, draft.subject, arguments["exception"])
         return waiter.retrying(partial(access.submit, self.name, submission)), draft.notes
 
     def _request(self, number: int) -> RequestView:

@@ -22,12 +22,11 @@ from fedjob._manifest.traits import probed
 from fedjob._manifest.trial import check_index, run_trial, trial_settings
 from fedjob._manifest.validation import TRIAL
 from fedjob._results.review import UNCHECKED_CATALOGUE, review
+from fedjob._tables import table_commands
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_group, indexed_title
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._tables.drafting.rehearsal import rehearse
-from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -127,14 +126,14 @@ class _Check:
         if not coverage.can_compare_data(job):
             self._omit(*coverage.uncompared(job))
             return None
-        rehearsal = rehearse(job, self.home)
-        self.result["data"] = rehearsal.survey
-        for line in (*contents(rehearsal.survey), *findings(rehearsal.survey)):
+        compared = table_commands().compare(job, self.home, str(self.home))
+        self.result["data"] = compared.survey
+        for line in (*compared.contents, *compared.findings):
             say(line)
-        if rehearsal.survey.errors:
+        if compared.survey.errors:
             raise DataError("the job would fail before round 1")
         self.result["passed"].append("data")
-        return rehearsal.preparation
+        return compared.preparation
 
     def _training(self, job: FederatedJob, index: int, preparation: Preparation | None) -> None:
         from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine

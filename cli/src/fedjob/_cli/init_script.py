@@ -14,12 +14,11 @@ from fedjob._local.code import Code
 from fedjob._manifest.checks import problems_here
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource
 from fedjob._manifest.script_draft import CLIENTS, located_command, script_document
+from fedjob._manifest.weighting import with_weighting
 from fedjob._manifest.writing import manifest_text
 from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_protocol._policy.script_commands import ScriptCommand
-from fedjob_workloads._tables.drafting.document import with_weighting
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -103,16 +102,13 @@ def _for_federation(
     *,
     force: bool,
 ) -> None:
-    from fedjob._cli.init_federation import write_for_federation  # noqa: PLC0415 - only for a federation
-    from fedjob._federation.hub import running_hub  # noqa: PLC0415 - only for a federation
+    from fedjob._cli.init_federation import catalogue_source, write_for_federation  # noqa: PLC0415 - only for a hub
     from fedjob._federation.script_draft import draft_for_script  # noqa: PLC0415 - only for a federation
 
     if options["clients"]:
         raise UsageError("--clients is not for a federation, which has one client at each site; omit it")
-    name = options["federation"]
     folder = file.parent.resolve()
-    offers = running_hub(name, cluster, folder).offers()
-    source = CatalogueSource(federation=name, offers=offers, data=options["data"], secure=options["secure_aggregation"])
+    source = catalogue_source(options, cluster, folder)
     draft = draft_for_script(command, Code(folder), source, options["overrides"], evaluates=use.evaluates)
     draft = replace(draft, notes=(*_notes(command.script, use), *draft.notes))
-    write_for_federation(file, draft, name, cluster, local_baseline=None, force=force)
+    write_for_federation(file, draft, options, cluster, force=force)

@@ -1,12 +1,9 @@
 """Write the file of ``fedjob init``. Even ``--force`` replaces only a manifest, so a slip cannot destroy data."""
 
-import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
+from fedjob._errors import UsageError, file_errors
 from fedjob_operator._api.v1alpha1 import KIND
 
 _HEAD_BYTES: Final = 1 << 20
@@ -47,20 +44,3 @@ def write_manifest(file: Path, text: str, *, force: bool) -> None:
     """Write a file that `check_new_manifest` has accepted."""
     with file_errors(file), file.open("w" if force else "x", encoding="utf-8") as stream:
         stream.write(text)
-
-
-@contextmanager
-def errors_with_remedy(file: Path, usages: Mapping[str, str]) -> Iterator[None]:
-    """Add `remedy_for` to an error of the block, unless it is about the command's options."""
-    try:
-        yield
-    except FedjobError as error:
-        if error.exit_code == EXIT_USAGE:
-            raise
-        raise FedjobError(f"{error.message}\n{remedy_for(file, error.message, usages)}") from error
-
-
-def remedy_for(file: Path, problem: str, usages: Mapping[str, str]) -> str:
-    """Suggest each option whose pattern matches a problem, since its own text names only the fields of a manifest."""
-    found = [usage for pattern, usage in usages.items() if re.search(pattern, problem)]
-    return f"{file} was not written; set parameters with {' or '.join([*found, '--set spec.data.parameters.NAME=…'])}"

@@ -13,11 +13,11 @@ from fedjob._results.progress import (
     round_line,
     slow_round,
 )
+from fedjob._tables import with_spelt_levels
 from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_workloads._tables.cli.spelling import with_spelt_levels
 
 UNPLANNED_PERIOD: Final = 10
 """A job without a planned number of rounds has many short ones, so one line stands for this many."""

@@ -30,8 +30,7 @@ from fedjob_protocol._federation.catalogue import ApprovalMode
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._policy.script_commands import listed_entry
 from fedjob_protocol._privacy.settings import MIN_PARTIES
-from fedjob_workloads._tables.catalogue.class_checks import class_errors, class_warnings
-from fedjob_workloads._tables.catalogue.column_checks import column_errors, column_warnings
+from fedjob_protocol._tables.summary import TABLE
 
 
 class CatalogueComparison:
@@ -61,7 +60,10 @@ class CatalogueComparison:
         self.columns = offered_columns(self.offers, self.config.data.name)
         self.awaited = [site for site in sites if site not in joined]
         self._left_out = [site for site in joined if site not in sites]
-        self._drafting = drafting_of(self.job.spec)  # the checks that the job's workload adds
+        # The job's workload adds checks. A script may use tables or classes too, which the sites then describe.
+        offered = (offer.data.get(self.config.data.name) for offer in self.offers.values())
+        is_described = any(data and (data.columns or data.classes or data.label) for data in offered)
+        self._drafting = drafting_of(self.job.spec, TABLE if is_described else None)
 
     def classes_to_send(self, code: Code, *, is_wanted: bool | None = None) -> list[str]:
         """Return the user's classes and script that the sites run; by default none if all sites have them."""
@@ -80,7 +82,7 @@ class CatalogueComparison:
 
     def check_columns(self) -> None:
         """Raise `ManifestError` unless all sites have the job's columns, and describe them alike."""
-        self._raise_for(column_errors(self.config, self.offers, self._drafting))
+        self._raise_for(self._drafting.catalogue_errors(self.config, self.offers))
 
     def check(self, sent: Sequence[str] = (), *, is_draft: bool = False) -> list[str]:
         """Return warnings, or raise `ManifestError` if the job cannot run.
@@ -93,12 +95,8 @@ class CatalogueComparison:
         if problems := list(privacy_problems(spec, is_packed_later=True)):
             raise ManifestError(problems)
         expected_refusals = list(self._refusals(sent))
-        errors = [*column_errors(self.config, self.offers, self._drafting), *class_errors(self.config, self.offers)]
-        warnings = [
-            *column_warnings(self.config, self.offers),
-            *class_warnings(self.config, self.offers),
-            *self._unavailable_data(),
-        ]
+        errors = list(self._drafting.catalogue_errors(self.config, self.offers))
+        warnings = [*self._drafting.catalogue_warnings(self.config, self.offers), *self._unavailable_data()]
         if is_draft:
             warnings += self._roster_refusals()
         else:

@@ -12,13 +12,12 @@ from fedjob_operator._api.resolve import algorithm_name, project_of, sites_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
-from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import COORDINATOR, Project
 from fedjob_protocol._federation.units import offered_columns
 from fedjob_protocol._registry.workloads import workloads_of
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._tables.catalogue.offered_values import all_values
 
 if TYPE_CHECKING:
     from fedjob._federation.hub import Hub

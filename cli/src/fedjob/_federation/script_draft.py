@@ -9,8 +9,8 @@ from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
 from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._manifest.script_draft import script_document
+from fedjob._manifest.weighting import with_weighting
 from fedjob_protocol._policy.script_commands import ScriptCommand
-from fedjob_workloads._tables.drafting.document import with_weighting
 
 
 def draft_for_script(

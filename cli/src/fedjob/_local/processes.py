@@ -25,8 +25,6 @@ STOP_SECONDS = 3.0
 TASK_SECONDS = 600.0
 BASE_SECONDS = 6 * 3600.0
 """Time limit of a task that may download a pretrained model, the *base* of fine-tuning."""
-SURVEY = "fedjob_workloads._tables.checks.survey_program"
-"""The module that reads the files of all sites, for a draft or for ``fedjob survey``."""
 
 _Answer = TypeVar("_Answer")
 _waiting: dict[tuple[str, ...], subprocess.Popen[str]] = {}

@@ -1,81 +1,13 @@
-"""The inputs and results of drafting a manifest.
+"""The input and the result of drafting a manifest from a federation's catalogue."""
 
-A draft is based either on files on this machine, or on a federation's catalogue.
-"""
-
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from fedjob._local.locations import Location
 from fedjob_protocol._federation.catalogue import SiteOffer
-from fedjob_protocol._tables.summary import TABLE
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 
 Offers: TypeAlias = Mapping[str, SiteOffer | None]
 """The offer of each site of a federation; ``None`` for a site that has yet to join."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TablesRequest:
-    """The options for a job on tables."""
-
-    tables: Sequence[Location]
-    """One file for each site; none for a federation."""
-    site_names: Sequence[str] = ()
-    """The name of each file's client group. By default, the files give the names."""
-    parameters: Mapping[str, Any]
-    """The parameters of the data set, such as ``label``."""
-    folder: Path
-    """The absolute folder of the manifest."""
-    model: str | None = None
-    clients: int | None = None
-    """The number of clients among which a single table is divided."""
-    privacy: Mapping[str, Any] | None = None
-    overrides: Sequence[str] = ()
-    study: Mapping[str, Any] = field(default_factory=dict)
-    """The value of ``--formula``, and those of the options that need it."""
-    sites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """Further parameters of the data set, by the name of a client group or of its file."""
-    data: str = TABLE
-    """The name of the data set."""
-    external: Mapping[str, Any] | None = None
-    """For a federation: the field ``external`` of the only client group."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExamplesRequest:
-    """The options for a job on images or texts that this machine can read."""
-
-    data: str
-    """The name of the data set: ``images`` or ``texts``."""
-    paths: Sequence[Location]
-    """One file or folder for each site."""
-    base: str
-    """The pretrained model: a folder, ``NAME`` or ``NAME@REVISION``."""
-    folder: Path
-    """The absolute folder of the manifest."""
-    name: str = "job"
-    parameters: Mapping[str, Any] = field(default_factory=dict)
-    """The parameters of the data set, such as ``label``."""
-    lora: bool = False
-    clients: int | None = None
-    """The number of clients among which a single path is divided."""
-    privacy: Mapping[str, Any] | None = None
-    overrides: Sequence[str] = ()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OfferedExamplesRequest:
-    """The options for a job on the images or texts that a federation's sites offer."""
-
-    base: str
-    """The pretrained model: ``NAME`` or ``NAME@REVISION``. With ``=FOLDER``, that copy replaces a download."""
-    name: str = "study"
-    lora: bool = False
-    privacy: Mapping[str, Any] | None = None
-    overrides: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,17 +22,6 @@ class CatalogueSource:
     """Whether to use secure aggregation; with ``None``, the number of sites decides."""
     project: str | None = None
     """The project to which `offers` are narrowed."""
-
-
-@dataclass(frozen=True, slots=True)
-class Draft:
-    """A manifest that was drafted from files. It runs unless the survey in `rehearsal` has errors."""
-
-    document: dict[str, Any]
-    rehearsal: Rehearsal
-    notes: tuple[str, ...]
-    is_private: bool
-    """True with secure aggregation or differential privacy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,6 +26,7 @@ from fedjob._results.remedies import remedy_for, root_cause
 from fedjob._results.source import Source
 from fedjob._results.utilization import utilization_lines
 from fedjob._results.workload import export_of
+from fedjob._tables import with_spelt_levels
 from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
 from fedjob_operator._api.results import folder_text
 from fedjob_operator._api.status import FederatedJobStatus, Summary, training_end
@@ -41,7 +42,6 @@ from fedjob_protocol._codes.reasons import HEALTHY, Reason
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure
-from fedjob_workloads._tables.cli.spelling import with_spelt_levels
 
 UNSEEN_AFTER: Final = timedelta(seconds=20)
 """Time for the operator to react to a new job."""

@@ -7,7 +7,6 @@ model that knows its columns, travel unchanged as ``files``, so that the client 
 import io
 import json
 import sys
-import tempfile
 import zipfile
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -19,8 +18,8 @@ import numpy as np
 
 from fedjob._errors import EXIT_USAGE, FedjobError, UsageError, file_errors
 from fedjob._local.locations import Location, remote
-from fedjob._local.processes import run_module
 from fedjob._observer import option
+from fedjob._tables import table_commands
 from fedjob_protocol._codes.routes import MAX_TABLE_BYTES, PREDICT_PATH
 from fedjob_protocol._storage.text import EncodingError, decode_text
 
@@ -185,13 +184,7 @@ def _parse_npz(path: Location, raw: bytes) -> list[Any]:
 
 
 def _parse_table(path: Location, raw: bytes) -> list[Any]:
-    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
-        copy = Path(scratch) / "inputs"  # the path may be a pipe
-        copy.write_bytes(raw)
-        process = run_module("fedjob_workloads._tables.csv.inputs", str(copy), folder=Path(), task="reading the inputs")
-    if process.returncode:
-        raise _unusable(path, process.stderr)
-    return list(json.loads(process.stdout))
+    return table_commands().file_inputs(path, raw)
 
 
 def _unusable(path: Location, problem: str) -> FedjobError:

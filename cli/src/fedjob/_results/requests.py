@@ -5,17 +5,16 @@ small batches, and each text that a model has to continue goes alone.
 """
 
 import json
-import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
-from fedjob._errors import UsageError, file_errors
+from fedjob._errors import UsageError
 from fedjob._local.locations import Location
-from fedjob._local.processes import run_module
 from fedjob._observer import option
 from fedjob._results.inputs import Inputs, picture_files, read_input
+from fedjob._tables import table_commands
 from fedjob_operator._api.examples import examples_kind, job_traits
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import server_config
@@ -70,7 +69,7 @@ def example_requests(job: FederatedJob, inputs: Inputs) -> tuple[Requests, list[
 
 
 def _texts_in(job: FederatedJob, path: Location, encoding: str | None) -> list[Any]:
-    """Let the client program read a file, as it reads those of the sites."""
+    """Return the texts of a JSON list, or of a file like those of the sites."""
     raw = read_input(path, MAX_TABLE_BYTES, encoding)
     parameters = server_config(job, digest=sha256_of(b"")).data.parameters  # any digest will do for these
     if encoding:  # the copy is in UTF-8, whatever the job's own files are in
@@ -78,17 +77,7 @@ def _texts_in(job: FederatedJob, path: Location, encoding: str | None) -> list[A
     with suppress(ValueError):  # a JSON list needs no client program
         if raw.lstrip().startswith(b"[") and (listed := json.loads(raw)):
             return list(listed)
-    with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
-        with file_errors(copy := Path(scratch, "inputs")):
-            copy.write_bytes(raw)  # the path may be a pipe
-        arguments = (str(copy), Path(path).name)
-        text = json.dumps(parameters)
-        done = run_module(
-            "fedjob_workloads._tables.checks.texts", *arguments, folder=Path(), task="reading the texts", text=text
-        )
-    if done.returncode:
-        raise UsageError(done.stderr)
-    return list(json.loads(done.stdout))
+    return table_commands().file_inputs(path, raw, parameters)
 
 
 def picture_requests(files: Iterable[tuple[str, bytes]], most_bytes: int) -> Requests:

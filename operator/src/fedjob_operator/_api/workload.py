@@ -83,18 +83,18 @@ def built_in_model_name(spec: FederatedJobSpec) -> str | None:
 def rules_of(spec: FederatedJobSpec) -> WorkloadRules:
     """Return the rules of a job's workload. If an invalid spec mixes two workloads, its model decides."""
     # This imports the workload's rules.py and returns its RULES; the defaults if no workload has either name.
-    return part_of_job("rules", WorkloadRules, built_in_model_name(spec), _independent_strategy(spec))
+    return part_of_job("rules", WorkloadRules, built_in_model_name(spec), independent_strategy(spec))
 
 
 def strategy_rules_of(spec: FederatedJobSpec) -> WorkloadRules:
     """Return the same rules as `rules_of`, except that the strategy decides if an invalid spec mixes two workloads."""
-    strategy = _independent_strategy(spec)
+    strategy = independent_strategy(spec)
     if strategy in WORKLOAD_OF_ALGORITHM:
         return part_of_job("rules", WorkloadRules, None, strategy)  # without the model, which would take precedence
     return rules_of(spec)
 
 
-def _independent_strategy(spec: FederatedJobSpec) -> str | None:
+def independent_strategy(spec: FederatedJobSpec) -> str | None:
     """Return the name of the strategy; ``None`` if it is the algorithm that a built-in model brings along.
 
     Naming such a strategy without its model must not select that model's workload.

@@ -733,6 +733,8 @@ WORKLOAD_PARTS: Final[Mapping[str, Mapping[str, str]]] = {
         "status": "fedjob_workloads._tables.status:STATUS",
         "statistics": "fedjob_workloads._tables.statistics:STATISTICS",
         "analyses": "fedjob_workloads._tables.analyses:ANALYSES",
+        "draft": "fedjob_workloads._tables.draft:DRAFT",
+        "commands": "fedjob_workloads._tables.commands:COMMANDS",
         "trainer": "fedjob_workloads._tables.trainer:TRAINER",
         "files": "fedjob_workloads._tables.files:FILES",
         "columns": "fedjob_workloads._tables.columns:COLUMNS",

@@ -26,6 +26,7 @@ PartName = Literal[
     "statistics",
     "analyses",
     "draft",
+    "commands",
     "policy",
     "trainer",
     "files",

@@ -7,8 +7,7 @@ import pandas as pd
 import pytest
 
 from fedjob import DataError, UsageError
-from fedjob._api.job import tables_request
-from fedjob_workloads._tables.api.arguments import check_arguments
+from fedjob_workloads._tables.api.arguments import check_arguments, tables_request
 from fedjob_workloads._tables.api.frame_converter import plain_frame
 from fedjob_workloads._tables.api.frame_parameters import with_frame_types
 from fedjob_workloads._tables.api.frames import site_files
@@ -94,8 +93,7 @@ def test_predict_reads_a_column_as_fit_does(cells, tmp_path):
 
 def told(formula, *frames, model=None, **parameters):
     """Return the parameters that some frames add to a job, and their warnings."""
-    options = {"model": model, "clients": None, "privacy": None, "sites": None}
-    request = tables_request(["a.csv"], {"formula": formula, **parameters}, **options)
+    request = tables_request(["a.csv"], {"formula": formula, "model": model, **parameters})
     request, warnings = with_frame_types(request, [plain_frame(frame, "it") for frame in frames])
     return {name: request.parameters[name] for name in ("categorical", "order") if name in request.parameters}, warnings
 
@@ -164,4 +162,4 @@ def test_a_logical_column_from_r_is_refused_only_if_it_is_used_and_cannot_have_g
 )
 def test_a_slip_in_the_arguments_gets_its_remedy(formula, name, message):
     with pytest.raises(UsageError, match=message):
-        check_arguments(formula, dict.fromkeys(["time_grid", "missingValues", "label", name]))
+        check_arguments({"formula": formula, **dict.fromkeys(["time_grid", "missingValues", "label", name])})

@@ -14,11 +14,12 @@ from fedjob._cluster.code.images import Image
 from fedjob._federation.checks import CatalogueComparison, check_offers
 from fedjob._local.code import Code
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import TablesRequest
+from fedjob._manifest.request import CatalogueSource
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.units import unit_conflicts, unit_key
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.drafting.request import TablesRequest
 
 COLUMNS = {
     "age": {},
@@ -53,7 +54,7 @@ OFFERS = dict.fromkeys(("north", "south", "east"), offer())
 def drafted(offers=OFFERS, formula=None, *, data=None, secure=None, model=None, study=None, **parameters):
     study = {"formula": formula, **(study or {})} if formula else {}
     request = TablesRequest(tables=(), parameters=parameters, folder=Path(), model=model, study=study)
-    return draft_for("heart", offers, request, data=data, secure=secure)
+    return draft_from(CatalogueSource(federation="heart", offers=offers, data=data, secure=secure), request)
 
 
 def a_job(*overrides):

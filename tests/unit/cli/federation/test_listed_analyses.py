@@ -6,8 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from fedjob._api.job import split_parameters
-from fedjob._manifest.request import TablesRequest
 from fedjob_operator._api.resolve import layout
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._build.job_scope import Pins, analysis_of
@@ -20,7 +18,9 @@ from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.workload import Sample
 from fedjob_workloads._studies.analyses import ComparedStudy
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._tables.api.arguments import split_parameters
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
+from fedjob_workloads._tables.drafting.request import TablesRequest
 
 KEY = f"ed25519:{'0' * 64}"
 COLUMNS = [

@@ -11,7 +11,6 @@ from fedjob import FedjobError
 from fedjob.__main__ import cli
 from fedjob._federation.project_offers import offers_for
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import TablesRequest
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.requested_job import UnfitRequestError, queued_job, subject_of
@@ -19,6 +18,7 @@ from fedjob_protocol._federation.project_api import ProjectView, QueuedRequest
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._federation.requests import SignedRequest
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project, draft_request
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from tests.unit.cli.federation.test_catalogue import offer, words
 
 SITES = ("north", "south", "east")

@@ -4,10 +4,10 @@ import pytest
 
 import fedjob
 from fedjob._cluster.submission import SubmitOptions, create_job
+from fedjob._manifest.weighting import with_weighting
 from fedjob_operator._api.accepted_spec import spec_record
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.rules import local_problems, unsupported_on_cluster
-from fedjob_workloads._tables.drafting.document import with_weighting
 from tests.integration.steering import invoke
 from tests.support.runs import write_manifest
 from tests.support.weighting import NEEDS_STATEMENT, masked

@@ -3,10 +3,13 @@
 import pytest
 
 from fedjob._errors import UsageError
-from fedjob._manifest import workload
-from fedjob._manifest.request import ExamplesRequest, OfferedExamplesRequest, TablesRequest
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
-from fedjob_workloads._tables.drafting.files import draft_examples, draft_tables
+from fedjob._manifest.request import CatalogueSource
+from fedjob_workloads._tables.drafting import workload
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.drafting.files import draft_once, draft_tables
+from fedjob_workloads._tables.drafting.request import ExamplesRequest, OfferedExamplesRequest, TablesRequest
+
+SOURCE = CatalogueSource(federation="heart", offers={}, data=None, secure=None)
 
 
 @pytest.fixture(autouse=True)
@@ -16,9 +19,9 @@ def _no_workloads(monkeypatch):
 
 def test_a_base_is_refused(tmp_path):
     with pytest.raises(UsageError, match="has no workload for base="):
-        draft_examples(ExamplesRequest(data="images", paths=[tmp_path], base="a/b", folder=tmp_path))
+        draft_once(ExamplesRequest(data="images", paths=[tmp_path], base="a/b", folder=tmp_path))
     with pytest.raises(UsageError, match="has no workload for base="):
-        draft_for("heart", {}, OfferedExamplesRequest(base="a/b"), data=None, secure=None)
+        draft_from(SOURCE, OfferedExamplesRequest(base="a/b"))
 
 
 def test_a_formula_is_refused(tmp_path):
@@ -26,4 +29,4 @@ def test_a_formula_is_refused(tmp_path):
     with pytest.raises(UsageError, match="has no workload for formula="):
         draft_tables(TablesRequest(tables=[tmp_path / "north.csv"], **options))
     with pytest.raises(UsageError, match="has no workload for formula="):
-        draft_for("heart", {}, TablesRequest(tables=(), **options), data=None, secure=None)
+        draft_from(SOURCE, TablesRequest(tables=(), **options))

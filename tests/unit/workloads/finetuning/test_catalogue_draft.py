@@ -10,10 +10,11 @@ from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.overview import term_lines
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import OfferedExamplesRequest, TablesRequest
+from fedjob._manifest.request import CatalogueSource
 from fedjob_protocol._federation.catalogue import Catalogue, SiteOffer
 from fedjob_workloads._finetuning.drafting import catalogue
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.drafting.request import OfferedExamplesRequest, TablesRequest
 
 BASE, COMMIT, NEWEST, DIGEST = "lab/tiny", "c" * 40, "d" * 40, f"sha256:{'1' * 64}"
 MODELS = [f"builtin:{name}" for name in ("image-classifier", "text-classifier", "language-model")]
@@ -44,7 +45,10 @@ def pinned(monkeypatch):
 
 
 def drafted(offers=OFFERS, base=BASE, **options):
-    return draft_for("heart", offers, OfferedExamplesRequest(base=base, **options), data=None, secure=None)
+    return draft_from(
+        CatalogueSource(federation="heart", offers=offers, data=None, secure=None),
+        OfferedExamplesRequest(base=base, **options),
+    )
 
 
 def test_the_draft_has_the_classes_of_all_sites_and_secure_sums():
@@ -106,8 +110,9 @@ def test_other_kinds_of_data_are_refused():
     with pytest.raises(UsageError, match="needs images or texts"):
         drafted(dict.fromkeys(OFFERS, offer(format="table")))
     with pytest.raises(UsageError, match="to fine-tune a model on them"):
-        draft_for(
-            "heart", OFFERS, TablesRequest(tables=(), parameters={"label": "y"}, folder=Path()), data=None, secure=None
+        draft_from(
+            CatalogueSource(federation="heart", offers=OFFERS, data=None, secure=None),
+            TablesRequest(tables=(), parameters={"label": "y"}, folder=Path()),
         )
 
 

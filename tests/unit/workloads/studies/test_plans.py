@@ -7,13 +7,13 @@ import pandas as pd
 import pytest
 from pydantic import ValidationError
 
-from fedjob._api.job import split_parameters
 from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.plan import results
 from fedjob_workloads._studies.plan.warnings import all_warnings
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
+from fedjob_workloads._tables.api.arguments import split_parameters
 from tests.contract.subjects import SUBJECTS
 from tests.support.cohorts import cohorts
 from tests.unit.client.tables.test_codes import MASKS

@@ -13,25 +13,19 @@ from typing import Final
 
 from typing_extensions import override
 
-from fedjob._manifest.request import (
-    CatalogueSource,
-    Draft,
-    ExamplesRequest,
-    FederationDraft,
-    OfferedExamplesRequest,
-    TablesRequest,
-)
-from fedjob._manifest.workload import WorkloadDraft
+from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.drafting.workload import TableDraft
 
 AMPLE_BYTES: Final = 4 * 10**9
 AMPLE_BASE_COPIES: Final = 10
 """A client surely fits into `AMPLE_BYTES` plus so many times the size of the base's files."""
 
 
-class FineTuningDrafting(WorkloadDraft):
+class FineTuningDrafting(TableDraft):
     """Drafts and checks the manifests of jobs that fine-tune a base."""
 
     @override

@@ -7,37 +7,45 @@ A rehearsal has the survey and the census. ``request.study`` has the options of 
 """
 
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from typing_extensions import override
 
 from fedjob._errors import UsageError
-from fedjob._manifest.request import (
-    CatalogueSource,
-    Draft,
-    ExamplesRequest,
-    FederationDraft,
-    OfferedExamplesRequest,
-    TablesRequest,
-)
-from fedjob._manifest.workload import WorkloadDraft
+from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._observer import option
-from fedjob_operator._api.problems import Problem
+from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._studies.drafting.column_use import column_use
 from fedjob_workloads._studies.drafting.declarations import missing_declarations
 from fedjob_workloads._studies.drafting.groups import may_compute_groups
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
+from fedjob_workloads._studies.schemas.plan import as_in_manifest
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.drafting.workload import ColumnUse, TableDraft
 
 
-class StudyDrafting(WorkloadDraft):
+class StudyDrafting(TableDraft):
     """Drafts and checks the manifests of studies."""
+
+    @override
+    def argument_names(self) -> Collection[str]:
+        return field_names(StudyParameters)
+
+    @override
+    def arguments_in_full(self, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+        return as_in_manifest(arguments)
+
+    @override
+    def column_use(self, request: TablesRequest, columns: Collection[str]) -> ColumnUse | None:
+        return column_use(request, columns) if request.study else None
 
     @override
     def check_request(self, request: TablesRequest) -> None:

@@ -14,8 +14,6 @@ from typing import Any, Final
 from typing_extensions import override
 
 from fedjob._errors import UsageError
-from fedjob._manifest.request import TablesRequest
-from fedjob._manifest.workload import WorkloadDraft
 from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -23,14 +21,16 @@ from fedjob_operator._api.types import as_object
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.units import Columns, listed_keys
 from fedjob_protocol._tables.keys import is_number, name_key
 from fedjob_protocol.config import ClientConfig
-from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, all_values, is_textual
+from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, is_textual
 from fedjob_workloads._tables.drafting.declared_columns import declare_inputs, needs_declarations
 from fedjob_workloads._tables.drafting.document import check_privacy, table_document
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.drafting.request import TablesRequest
+from fedjob_workloads._tables.drafting.workload import TableDraft
 from fedjob_workloads._tables.survey.open_label import UNSTATED, are_classes
 from fedjob_workloads._trees.parameters import TREES, TreeParameters
 
@@ -41,7 +41,7 @@ LEAST_HELD_OUT: Final = 30
 """The fewest held-out rows for early stopping. With fewer, chance would decide where boosting stops."""
 
 
-class TreeDrafting(WorkloadDraft):
+class TreeDrafting(TableDraft):
     """The fields and notes of a drafted manifest that only trees have."""
 
     @override

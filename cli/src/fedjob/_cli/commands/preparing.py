@@ -4,7 +4,6 @@ The docstrings are the help texts. Each command imports its implementation when 
 """
 
 import sys
-from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -288,18 +287,11 @@ def init_command(
 
         local_baseline = bool(options["local_baseline"])
         init(file, flower, overrides, substitute=substitute, local_baseline=local_baseline, force=force)
-    elif flower is None and used.intersection(_FINE_TUNING_OPTIONS):
-        from fedjob_workloads._tables.cli.init_examples import init_examples
-
-        init_examples(file or Path("job.yaml"), options, cluster, force=force)
     elif flower is None:
-        from fedjob._local.processes import SURVEY, started_early
+        from fedjob._tables import table_commands
 
-        file = file or Path("job.yaml")
-        with started_early(SURVEY, file.parent.resolve()) if options["tables"] else nullcontext():
-            from fedjob_workloads._tables.cli.init_tables import init_tables
-
-            init_tables(file, options, cluster, force=force)
+        fine_tunes = bool(used.intersection(_FINE_TUNING_OPTIONS))
+        table_commands().init(file or Path("job.yaml"), options, cluster, fine_tunes=fine_tunes, force=force)
     else:
         raise click.UsageError("--flower cannot be combined with the options for tables, images and texts")
 

@@ -93,12 +93,19 @@ class Command(click.Command):
 
     @override
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command; Ctrl-C ends it with the usual exit code."""
+        """Run the command; Ctrl-C ends it with the usual exit code, and a missing workload with one sentence."""
         try:
             with observed_by(Terminal()):
                 return super().invoke(ctx)
         except KeyboardInterrupt:
             sys.exit(EXIT_INTERRUPTED)
+        except LookupError as error:
+            from fedjob._errors import FedjobError
+            from fedjob_protocol._registry.workloads import MissingWorkloadError
+
+            if isinstance(error, MissingWorkloadError):
+                raise FedjobError(str(error)) from None
+            raise
 
 
 class Commands(click.Group):

@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from fedjob import Job
-from fedjob._manifest.request import TablesRequest
 from fedjob_agent._offer.workload import offer_part
 from fedjob_client.errors import DataError
 from fedjob_workloads._tables.drafting.proposals import with_proposals
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.offering.profiles import read_profiles
 from fedjob_workloads._tables.offering.review import _check_fit
 from fedjob_workloads._tables.reading.options import Wanted

@@ -13,19 +13,20 @@ from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED, by_finding, finding_lines
 from fedjob._federation.site_group import choose_data, choose_sites
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest
+from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.bases import split_base
 from fedjob_protocol._federation.catalogue import OfferedColumn, OfferedDataSet, SiteOffer
+from fedjob_protocol._federation.offered_values import all_values
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_workloads._finetuning.catalogue_checks import base_refusals
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec
-from fedjob_workloads._tables.catalogue.offered_values import all_values
 from fedjob_workloads._tables.drafting.document import new_document
+from fedjob_workloads._tables.drafting.request import OfferedExamplesRequest
 
 
 def draft_fine_tuning(request: OfferedExamplesRequest, source: CatalogueSource) -> FederationDraft:

@@ -12,7 +12,6 @@ from typing import Any
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._manifest.checks import check_objects
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import Draft, ExamplesRequest
 from fedjob._manifest.site_names import has_duplicates
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
@@ -25,6 +24,7 @@ from fedjob_workloads._tables.drafting.document import check_privacy, data_and_g
 from fedjob_workloads._tables.drafting.proposals import is_overridden
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest
 
 
 def draft_fine_tuning(request: ExamplesRequest) -> Draft:

@@ -13,11 +13,11 @@ from fedjob._errors import DataError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.findings import MAX_NAMED
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
+from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, offered_columns, used_columns
 from fedjob_protocol._tables.columns import in_order
@@ -29,7 +29,7 @@ from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import in_model
-from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
+from fedjob_workloads._tables.catalogue.offered_values import is_textual, is_usable, name_of
 from fedjob_workloads._tables.drafting.federation.table_draft import (
     declare_columns,
     finished_draft,
@@ -37,6 +37,7 @@ from fedjob_workloads._tables.drafting.federation.table_draft import (
     unknown_values_error,
     with_sites,
 )
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 

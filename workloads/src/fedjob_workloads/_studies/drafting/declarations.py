@@ -9,6 +9,7 @@ import json
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from fedjob_protocol._federation.offered_values import all_values
 from fedjob_protocol._federation.units import Columns, listed_keys
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import ClientConfig
@@ -16,7 +17,7 @@ from fedjob_workloads._studies.design.factors import factor_columns
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.catalogue.column_checks import declared_categories
-from fedjob_workloads._tables.catalogue.offered_values import all_values, is_textual, is_usable, name_of
+from fedjob_workloads._tables.catalogue.offered_values import is_textual, is_usable, name_of
 
 
 def surveyed_keys(selections: Collection[Selection]) -> set[str]:

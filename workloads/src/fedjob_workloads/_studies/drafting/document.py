@@ -11,7 +11,6 @@ from pydantic import ValidationError
 
 from fedjob._errors import ManifestError, UsageError
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import TablesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.spec import FederatedJobSpec
@@ -21,6 +20,7 @@ from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._studies.schemas.families import ORDINAL
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._tables.drafting.document import table_document
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.formula.functions import is_form_of
 
 ROUNDS: Final = 1000

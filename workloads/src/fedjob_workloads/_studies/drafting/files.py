@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from fedjob._errors import DataError
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import Draft, TablesRequest
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
@@ -34,6 +33,7 @@ from fedjob_workloads._tables.drafting.declared_columns import (
 )
 from fedjob_workloads._tables.drafting.document import check_privacy
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, with_workload_errors, without_privacy
+from fedjob_workloads._tables.drafting.request import Draft, TablesRequest
 from fedjob_workloads._tables.formula.tree import column as column_node
 
 _NO_VALUE: Final = "(no value)"

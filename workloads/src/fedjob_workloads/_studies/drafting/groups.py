@@ -4,9 +4,9 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from fedjob._errors import UsageError
-from fedjob._manifest.request import TablesRequest
 from fedjob_workloads._studies.schemas.groups import models_with_expression, named_groups
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 

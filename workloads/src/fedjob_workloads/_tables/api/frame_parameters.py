@@ -5,25 +5,20 @@ one into ``order`` too. They then hold in every formula and setting. A column th
 entry, so its job is that of the same table in a file.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from itertools import chain, pairwise
 from typing import Any, Final
 
-from pydantic import ValidationError
-
 from fedjob._errors import DataError
-from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
-from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.api.frame_converter import PlainFrame, logical_error
-from fedjob_workloads._tables.formula import functions
-from fedjob_workloads._tables.formula.tree import FormulaError, Node
+from fedjob_workloads._tables.drafting.request import TablesRequest
+from fedjob_workloads._tables.drafting.workload import ColumnUse, all_draftings
 
 MAX_CODES: Final = 50
 """With more categories, a column that no formula names may be an id, and the reader decides."""
@@ -34,16 +29,16 @@ _ONLY_NUMBERS: Final = ("numeric", "time")
 def with_frame_types(request: TablesRequest, frames: Sequence[PlainFrame]) -> tuple[TablesRequest, list[str]]:
     """Return the request with the categories of its frames, and warnings; raise `DataError`."""
     names = {name_key(name): name for frame in frames for name in frame.table.column_names}
-    selections = _selections(request, names)
+    inputs = names.keys() - _listed_keys(request, _NO_INPUTS)
+    uses = (drafting.column_use(request, inputs) for drafting in all_draftings())
+    use = next(filter(None, uses), ColumnUse(read=inputs))
     recoded = _recoded_keys(request)
-    used = {key for selection in selections for key in selection.read} if request.study else set(names)
-    used = (used | recoded) - _listed_keys(request, _NO_INPUTS)
+    used = recoded.union(use.read) - _listed_keys(request, _NO_INPUTS)
     for name in chain.from_iterable(frame.logicals_from_r for frame in frames):
         if name_key(name) in used:
             raise logical_error(name)
     warnings = [line for frame in frames for name, line in frame.warnings.items() if name_key(name) in used]
 
-    named = {key for selection in _selections(request, ()) for key in selection.read}  # not only by a dot
     categorical = []
     orders = {}
     for key in sorted(used.intersection(names) - _listed_keys(request, _ONLY_NUMBERS)):
@@ -56,11 +51,11 @@ def with_frame_types(request: TablesRequest, frames: Sequence[PlainFrame]) -> tu
         keys = tuple(map(value_key, texts))
         if "missingValues" not in request.parameters:
             warnings += _gap_warnings(name, texts)
-        if len(keys) > MAX_CODES and key not in named:
+        if len(keys) > MAX_CODES and key not in use.named:
             continue
         are_codes = all(map(is_number, set(keys) - GAPS)) and not set(keys) <= {NO, YES}
         is_ordered = any(name_key(other) == key for frame in frames for other in frame.ordered)
-        needs_order = _needs_order(key, texts, selections, is_ordered=is_ordered)
+        needs_order = use.needs_order is not None and use.needs_order(key, texts, is_ordered)
         if key in recoded and (are_codes or needs_order):
             remedy = "state them with factor() in the formula, or recode the data frame instead"
             warnings.append(f"column {name!r} is recoded, so the categories of its type are not used; {remedy}")
@@ -76,16 +71,6 @@ def with_frame_types(request: TablesRequest, frames: Sequence[PlainFrame]) -> tu
         for site, own in request.sites.items()
     }
     return replace(request, parameters=parameters, sites=sites), list(dict.fromkeys(warnings))
-
-
-def _selections(request: TablesRequest, columns: Collection[str]) -> list[Selection]:
-    """Return what each model of a study reads, if a dot stands for ``columns``. The draft reports a wrong study."""
-    settings = {**request.study, "model": request.model, "positive": request.parameters.get("positive")}
-    try:
-        study = StudyParameters.model_validate({name: value for name, value in settings.items() if value is not None})
-        return list(study.selections(set(columns) - _listed_keys(request, _NO_INPUTS)).values())
-    except (ValidationError, FormulaError):
-        return []
 
 
 def _listed_keys(request: TablesRequest, parameters: Sequence[str]) -> set[str]:
@@ -146,32 +131,6 @@ def _gap_warnings(name: str, texts: Sequence[str]) -> Iterator[str]:
     for text in texts:
         if value_key(text) in GAPS:
             yield f"the category {text!r} of column {name!r} is read as a missing value; to keep it, rename it"
-
-
-def _needs_order(key: str, texts: Sequence[str], selections: Sequence[Selection], *, is_ordered: bool) -> bool:
-    """Return whether a study would take the levels of a column in the wrong order, or refuse them for having none."""
-    keys = tuple(map(value_key, texts))
-    is_default = keys == in_order(keys)
-    if any(_is_ordinal(selection) and key in selection.formula.outcome.columns for selection in selections):
-        if not is_ordered and list(texts) == sorted(texts):  # "high, low, middle" is nobody's choice
-            return False
-        is_default = is_default and all(map(is_number, keys))
-    if is_default:
-        return False
-    for selection in selections:
-        uses = [variable for variable in selection.modelled if key in variable.columns]
-        if key in selection.surveyed and not (uses and all(map(_states_order, uses))):
-            return True
-    return False
-
-
-def _is_ordinal(selection: Selection) -> bool:
-    return selection.parameters.family.has_thresholds or selection.formula.outcome.is_call("ordered")
-
-
-def _states_order(variable: Node) -> bool:
-    calls = [node for node in variable.walk() if node.is_call("relevel", *functions.FACTORS)]
-    return any({"ref", "levels"} & functions.bound(call).keys() for call in calls)
 
 
 def _with_categories(

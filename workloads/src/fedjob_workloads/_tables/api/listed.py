@@ -1,20 +1,33 @@
-"""Turn the arguments of `Project.fit` into a request for a draft. They may name an analysis that the project lists."""
+"""Turn the arguments of `Project.fit` into a drafted analysis. They may name an analysis that the project lists."""
 
 import json
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic.alias_generators import to_camel
 
-from fedjob._api.job import split_parameters
 from fedjob._errors import UsageError
-from fedjob._manifest.request import TablesRequest
+from fedjob._tables import RequestDraft
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.analyses import ListedAnalysis
 from fedjob_protocol._federation.names import Label
+from fedjob_protocol._federation.project_api import ProjectView
 from fedjob_protocol._federation.projects import Project
+from fedjob_workloads._tables.api.arguments import check_project_arguments, request_without_files
+from fedjob_workloads._tables.drafting.federation.project_draft import draft_request
+from fedjob_workloads._tables.drafting.request import TablesRequest
+
+
+def requested_analysis(federation: str, view: ProjectView, call: Mapping[str, Any]) -> RequestDraft:
+    """Draft the analysis for all keywords of a call; raise `FedjobError`."""
+    arguments = dict(call)
+    name = arguments.pop("name")
+    exception = arguments.pop("exception")
+    local_baseline = arguments.pop("local_baseline", False)
+    check_project_arguments(arguments, exception)
+    request, name = requested_tables(view.project, arguments, name)
+    return draft_request(federation, view, request, name=name, local_baseline=local_baseline)
 
 
 def requested_tables(
@@ -28,7 +41,7 @@ def requested_tables(
     elif name is not None and formula is None and "label" not in arguments:
         entry = _entry(project, name, "; or give a formula or a label")
     else:
-        return _request(arguments), name
+        return request_without_files(arguments), name
     if entry.job:
         raise UsageError(f"{entry.name!r} has settings in job, which only a manifest can have; ask the coordinator")
     listed = {"formula": None, "model": entry.model, **entry.arguments}
@@ -37,7 +50,7 @@ def requested_tables(
     given = {to_camel(key): value for key, value in arguments.items() if value is not None and key != "formula"}
     overrides = [f"spec.model.parameters.{key}={json.dumps(value)}" for key, value in entry.parameters.items()]
     overrides += [f"spec.rounds={entry.rounds}"] if entry.rounds else []
-    return _request(listed | given, tuple(overrides)), name if is_name and name else _job_name(entry)
+    return request_without_files(listed | given, overrides), name if is_name and name else _job_name(entry)
 
 
 def _entry(project: Project, name: str | None, otherwise: str) -> ListedAnalysis:
@@ -53,13 +66,3 @@ def _job_name(entry: ListedAnalysis) -> str | None:
         return TypeAdapter(Label).validate_python(entry.name)
     except ValidationError:
         return None
-
-
-def _request(arguments: Mapping[str, Any], overrides: tuple[str, ...] = ()) -> TablesRequest:
-    others = dict(arguments)
-    model = others.pop("model", None)
-    privacy = others.pop("privacy", None)
-    table, study = split_parameters(others)
-    return TablesRequest(
-        tables=(), parameters=table, folder=Path.cwd(), model=model, privacy=privacy, study=study, overrides=overrides
-    )

@@ -1,1 +1,4 @@
-"""Draft and check a job from the tables that a federation's sites offer."""
+"""Compare the columns and classes of a job with those that the sites of its federation offer.
+
+A *finding* is a pair of a site's name and a sentence about it. This folder imports only the protocol and that type.
+"""

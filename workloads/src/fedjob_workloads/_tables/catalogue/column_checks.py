@@ -5,15 +5,14 @@ usual one. Columns and values are matched by their key.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from fedjob._federation.findings import Findings
-from fedjob._manifest.workload import WorkloadDraft
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.offered_values import has_words, spellings
-from fedjob_protocol._federation.units import listed_keys, offered_columns, other_units, used_columns
+from fedjob_protocol._federation.units import Columns, listed_keys, offered_columns, other_units, used_columns
 from fedjob_protocol._tables.keys import is_number, key_among, name_key, near_names
 from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.config import ClientConfig
@@ -31,23 +30,25 @@ class _ValueMismatch(NamedTuple):
     """True if the values must mean the same, as with f and m against female and male."""
 
 
-def column_errors(config: ClientConfig, offers: Mapping[str, SiteOffer], drafting: WorkloadDraft) -> Findings:
-    """Yield the differences that would make a job fail, or its result wrong.
-
-    ``drafting`` speaks for the job's workload, such as a study: it says which columns have to agree between the sites.
-    """
+def missing_columns(
+    config: ClientConfig, offers: Mapping[str, SiteOffer], remedy_for: Callable[[str], str | None]
+) -> Findings:
+    """Yield the sites that lack a column of the job. ``remedy_for`` may know how a site offers the one with a key."""
     columns = offered_columns(offers, config.data.name)
-    used = used_columns(config, columns)
-    categorical = listed_keys(config, "categorical")
-    compared = drafting.compared_columns(config, used)
+    needed = used_columns(config, columns) | listed_keys(config, "categorical")
     table = f"project {config.project}" if config.project else config.data.name
     for site in offers:
         names = {key: column[site].name for key, column in columns.items() if site in column}
         if not names:  # the site does not list its columns
             continue
-        for key in sorted((used | categorical) - names.keys()):
-            hint = _missing_column_hint(key, names, drafting.missing_column_remedy(config, used, key))
+        for key in sorted(needed - names.keys()):
+            hint = _missing_column_hint(key, names, remedy_for(key))
             yield site, f"{table} has no column {key!r}; {hint}"
+
+
+def column_errors(config: ClientConfig, columns: Columns, compared: set[str]) -> Findings:
+    """Yield the differences that would make a job's result wrong. The ``compared`` columns have to agree in values."""
+    categorical = listed_keys(config, "categorical")
     yield from other_units(config, columns)
     for key in sorted(compared & columns.keys()):
         yield from _value_errors(config, key, columns[key], is_categorical=key in categorical)

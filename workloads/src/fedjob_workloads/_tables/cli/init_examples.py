@@ -9,20 +9,18 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from fedjob._cli.init_federation import write_for_federation
-from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
-from fedjob._cli.output import answer, say
+from fedjob._cli.init_federation import catalogue_source, write_for_federation
+from fedjob._cli.new_manifest import check_new_manifest
+from fedjob._cli.output import say
 from fedjob._cluster.client import Cluster
-from fedjob._errors import FedjobError, UsageError
-from fedjob._federation.hub import running_hub
+from fedjob._errors import UsageError
 from fedjob._local.folder import choose
-from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.request import ExamplesRequest, OfferedExamplesRequest
-from fedjob._manifest.writing import manifest_text
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_workloads._tables.cli.init_tables import int_or_text, job_name
-from fedjob_workloads._tables.drafting.federation.draft import draft_for
-from fedjob_workloads._tables.drafting.files import draft_examples
+from fedjob_workloads._tables.cli.writing import check_survey, errors_with_remedy, write_draft
+from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.drafting.files import draft_once
+from fedjob_workloads._tables.drafting.request import ExamplesRequest, OfferedExamplesRequest
 from fedjob_workloads._tables.drafting.survey_lines import contents, findings
 
 _COLUMN_OPTIONS: Final = ("text", "label", "group")
@@ -71,27 +69,14 @@ def init_examples(
         overrides=options["overrides"],
     )
     with errors_with_remedy(file, _USAGES):
-        draft = draft_examples(request)
+        draft = draft_once(request)
     survey = draft.rehearsal.survey
-    facts = [*contents(survey), *findings(survey)]
-    for line in facts:
+    for line in (*contents(survey), *findings(survey)):
         say(line)
-    if survey.errors:
-        answer({"files": [], "errors": survey.errors})
-        raise FedjobError(remedy_for(file, " ".join(survey.errors), _USAGES))
-    document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
-    choices = [f"note: {choice}" for choice in draft.notes]
-    above = [f"Fine-tuning on {data}. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`."]
-    # The sites get the manifest too, so in a job with privacy it must not describe their data.
-    below = [] if draft.is_private else ["Found in the examples:", *facts]
-    write_manifest(file, manifest_text(document, [*above, *choices, *baseline_comment(document)], below), force=force)
+    check_survey(file, survey, _USAGES)
     run = choose(draft.document["metadata"]["name"], given=None, resume=False).path  # where the next run would go
-    answer(
-        {"files": [str(file)], "notes": [*survey.notes, *draft.notes], "warnings": survey.warnings},
-        *choices,
-        f"wrote {file}",
-        f"run it with: fedjob run {shlex.quote(str(file))} && fedjob report {shlex.quote(str(run))}",
-    )
+    then = f" && fedjob report {shlex.quote(str(run))}"
+    write_draft(file, draft, options, title=f"Fine-tuning on {data}", found_in="examples", then=then, force=force)
 
 
 def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | None, *, force: bool) -> None:
@@ -106,10 +91,8 @@ def _from_catalogue(file: Path, options: Mapping[str, Any], cluster: Cluster | N
     request = OfferedExamplesRequest(
         base=options["base"], name=name, lora=bool(options["lora"]), overrides=options["overrides"]
     )
-    federation = options["federation"]
-    offers = running_hub(federation, cluster, folder).offers()
-    draft = draft_for(federation, offers, request, data=options["data"], secure=options["secure_aggregation"])
-    write_for_federation(file, draft, federation, cluster, local_baseline=options.get("local_baseline"), force=force)
+    draft = draft_from(catalogue_source(options, cluster, folder), request)
+    write_for_federation(file, draft, options, cluster, force=force)
 
 
 def _check(options: Mapping[str, Any]) -> None:

@@ -4,8 +4,9 @@ This module parses the options into a request, has the library draft a manifest,
 comments. If the survey has errors, nothing is written. For a federation, the catalogue replaces the files.
 """
 
+# ruff: noqa: PLC0415 - only a draft for a federation loads the code that reaches a hub
+
 import re
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -13,17 +14,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob._cli.new_manifest import check_new_manifest, errors_with_remedy, remedy_for, write_manifest
-from fedjob._cli.output import answer, say
-from fedjob._errors import FedjobError, UsageError
-from fedjob._manifest.baseline import baseline_comment, with_baseline
-from fedjob._manifest.request import TablesRequest
+from fedjob._cli.new_manifest import check_new_manifest
+from fedjob._cli.output import say
+from fedjob._errors import UsageError
 from fedjob._manifest.site_names import site_of
-from fedjob._manifest.writing import manifest_text
 from fedjob_protocol._storage.yaml_files import YamlError, read_documents
 from fedjob_workloads._tables.cli.recode_hints import with_recode_hints
+from fedjob_workloads._tables.cli.writing import check_survey, errors_with_remedy, write_draft
 from fedjob_workloads._tables.drafting.files import draft_tables
-from fedjob_workloads._tables.drafting.survey_lines import contents, findings
+from fedjob_workloads._tables.drafting.request import TablesRequest
+from fedjob_workloads._tables.drafting.survey_lines import findings
 
 if TYPE_CHECKING:
     from fedjob._cluster.client import Cluster
@@ -65,22 +65,9 @@ def init_tables(
     sites = [group["name"] for group in draft.document["spec"]["clientGroups"]]
     for line in with_recode_hints(findings(survey), sites):
         say(line)
-    if survey.errors:
-        answer({"files": [], "errors": survey.errors})
-        raise FedjobError(remedy_for(file, " ".join(survey.errors), _USAGES))
-    document = with_baseline(draft.document, is_wanted=options.get("local_baseline"))
-    choices = [f"note: {choice}" for choice in draft.notes]
-    above = ["A study of tables. Check changes with `fedjob check FILE`, and run it with `fedjob run FILE`.", *choices]
-    below = [f"Found in the {'analysed' if request.study else 'training'} rows:", *contents(survey), *findings(survey)]
-    if draft.is_private:  # the sites get the manifest too, so it must not describe their data
-        below = []
-    write_manifest(file, manifest_text(document, [*above, *baseline_comment(document)], below), force=force)
-    answer(
-        {"files": [str(file)], "notes": [*survey.notes, *draft.notes], "warnings": survey.warnings},
-        *choices,
-        f"wrote {file}",
-        f"run it with: fedjob run {shlex.quote(str(file))}",
-    )
+    check_survey(file, survey, _USAGES)
+    found_in = "analysed rows" if request.study else "training rows"
+    write_draft(file, draft, options, title="A study of tables", found_in=found_in, force=force)
 
 
 def job_name(file: Path) -> str | None:
@@ -92,26 +79,25 @@ def job_name(file: Path) -> str | None:
 def _from_catalogue(
     file: Path, request: TablesRequest, options: Mapping[str, Any], cluster: "Cluster | None", *, force: bool
 ) -> None:
-    from fedjob._cli.init_federation import write_for_federation  # noqa: PLC0415 - only for a federation
-    from fedjob._federation.hub import running_hub  # noqa: PLC0415 - only for a federation
-    from fedjob._federation.project_offers import check_takes_manifests  # noqa: PLC0415 - only for a federation
-    from fedjob_workloads._tables.drafting.federation.draft import draft_for  # noqa: PLC0415 - only for a federation
-    from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project  # noqa: PLC0415 - only for a federation
+    from fedjob._cli.init_federation import catalogue_source, write_for_federation
+    from fedjob._federation.hub import running_hub
+    from fedjob._federation.project_offers import check_takes_manifests
+    from fedjob_workloads._tables.drafting.federation.draft import draft_from
+    from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project
 
     name = options["federation"]
     if (job := job_name(file)) not in (None, "job"):  # the sites tell jobs apart by their names
         request = replace(request, overrides=(f'metadata.name="{job}"', *request.overrides))
-    hub = running_hub(name, cluster, request.folder)
     if (project := options.get("project")) is not None:
-        view = hub.project(project)
+        view = running_hub(name, cluster, request.folder).project(project)
         check_takes_manifests(view.project)
         with errors_with_remedy(file, _USAGES):
             draft = draft_in_project(name, view, request)
     else:
-        offers = hub.offers()
+        source = catalogue_source(options, cluster, request.folder)
         with errors_with_remedy(file, _USAGES):
-            draft = draft_for(name, offers, request, data=options["data"], secure=options["secure_aggregation"])
-    write_for_federation(file, draft, name, cluster, local_baseline=options.get("local_baseline"), force=force)
+            draft = draft_from(source, request)
+    write_for_federation(file, draft, options, cluster, force=force)
 
 
 def _request(options: Mapping[str, Any], folder: Path) -> TablesRequest:

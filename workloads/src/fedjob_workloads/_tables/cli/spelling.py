@@ -15,8 +15,6 @@ from fedjob_workloads._tables.paper.columns import is_categorical, name_of, spel
 
 def with_spelt_levels(lines: Sequence[str], folder: RunFolder, job: FederatedJob) -> Sequence[str]:
     """Return messages about a run with the files' spellings; unchanged if its survey cannot be read."""
-    if not job.status.survey or not job.status.warnings or not any("=" in line for line in lines):
-        return lines
     try:
         records = RunFolder(folder.path).rounds(job, limit=1)  # the caller keeps its position in the log
     except FedjobError:

@@ -1,12 +1,11 @@
 """Assemble the document of a drafted manifest from the options of ``fedjob init``, without reading any data.
 
-The document's keys are added in the order in which the file will show them. The drafts of the engine and of all
-workloads are built from these functions.
+The document's keys are added in the order in which the file will show them. The drafts of all workloads are
+built from these functions.
 """
 
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,14 +14,14 @@ from fedjob._local.locations import Location
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import TablesRequest
 from fedjob._manifest.site_names import group_names
+from fedjob._manifest.weighting import with_weighting
 from fedjob_operator._api.types import as_object
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND
-from fedjob_operator._validation.privacy import lacks_weighting, privacy_problems
+from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_protocol._privacy.settings import Privacy
-from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._tables.fit import NEWTON
+from fedjob_workloads._tables.drafting.request import TablesRequest
 
 ROUNDS: Final = 40
 ROUNDS_WITH_OMISSIONS: Final = 80
@@ -37,15 +36,6 @@ def new_document(
     if privacy is not None:
         document["spec"]["privacy"] = merged({}, privacy, Privacy)
     return with_weighting(apply_overrides(document, overrides))
-
-
-def with_weighting(document: dict[str, Any]) -> dict[str, Any]:
-    """Return a draft that states the safe weighting, if it needs one and the user has not chosen."""
-    with suppress(ManifestError):  # the caller reports it
-        spec = check_document(document).spec
-        if lacks_weighting(spec) and spec.strategy.name in STRATEGIES:  # a user's algorithm may not train
-            return apply_overrides(document, ["spec.strategy.weighting=Uniform"])
-    return document
 
 
 def table_document(request: TablesRequest, head: Mapping[str, Any], tail: Mapping[str, Any]) -> dict[str, Any]:

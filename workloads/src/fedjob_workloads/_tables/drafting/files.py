@@ -1,7 +1,7 @@
 """Draft a manifest from files on this machine, for ``fedjob init`` and `Job.from_tables`, `from_images`, `from_texts`.
 
-The request is checked and then offered to each workload. If none takes it, the engine drafts a job that predicts a
-column of tables, and refuses anything else.
+The request is checked and then offered to each workload. If none takes it, the draft is a job that predicts a column
+of tables, and anything else is refused.
 
 ``request.study`` has ``--formula`` and its options.
 """
@@ -15,9 +15,7 @@ from pydantic.alias_generators import to_snake
 from fedjob._errors import ManifestError, UsageError
 from fedjob._manifest.checks import check_objects
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
 from fedjob._manifest.site_names import group_names, has_duplicates, site_of, valid_name
-from fedjob._manifest.workload import all_draftings
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._validation.rules import local_problems
@@ -25,6 +23,8 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_workloads._tables.drafting.label_draft import draft_for_label
 from fedjob_workloads._tables.drafting.proposals import with_proposals, without_personal
+from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.drafting.workload import all_draftings
 
 
 def draft_tables(request: TablesRequest) -> Draft:
@@ -37,12 +37,12 @@ def draft_tables(request: TablesRequest) -> Draft:
     _check_request(request)
     urls = [table for table in request.tables if isinstance(table, str)]
     check_objects(urls)
-    draft = _draft_once(request)
+    draft = draft_once(request)
     # The files may have columns that identify the patient, mark test rows, or are personal. Those change the options.
     request, proposal_notes = with_proposals(request, draft.rehearsal.proposals)
     request, personal_notes = without_personal(request, draft.rehearsal.personal)
     if proposal_notes or personal_notes:
-        draft = _draft_once(request)
+        draft = draft_once(request)
         draft = replace(draft, notes=(*proposal_notes, *personal_notes, *draft.notes))
     _check_privacy_unit(draft)
     _check_training(draft)
@@ -64,16 +64,8 @@ def draft_unread(request: TablesRequest) -> dict[str, Any] | None:
     return None
 
 
-def draft_examples(request: ExamplesRequest) -> Draft:
-    """Draft a job on images or texts.
-
-    Raises:
-        FedjobError: If no workload takes the request, or its options or files cannot be used.
-    """
-    return _draft_once(request)
-
-
-def _draft_once(request: TablesRequest | ExamplesRequest) -> Draft:
+def draft_once(request: TablesRequest | ExamplesRequest) -> Draft:
+    """Let the workload that takes a request draft it, without any proposed options; raise `FedjobError`."""
     for drafting in all_draftings():
         if draft := drafting.from_files(request):
             return draft
@@ -81,7 +73,7 @@ def _draft_once(request: TablesRequest | ExamplesRequest) -> Draft:
 
 
 def label_request(request: TablesRequest | ExamplesRequest | OfferedExamplesRequest) -> TablesRequest:
-    """Return a request that no workload has taken, if the engine can draft it; otherwise raise `UsageError`."""
+    """Return a request that no workload has taken, if it predicts a label; otherwise raise `UsageError`."""
     if not isinstance(request, TablesRequest):
         flag = "--base"
     elif request.study:

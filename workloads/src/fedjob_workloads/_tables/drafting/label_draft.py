@@ -13,8 +13,6 @@ from typing import Any, Final, NamedTuple
 
 from fedjob._errors import FedjobError, ManifestError
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import Draft, TablesRequest
-from fedjob._manifest.workload import drafting_of, drafting_of_model
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.types import as_object
@@ -25,6 +23,8 @@ from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_workloads._tables.drafting.document import prediction_document
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.drafting.request import Draft, TablesRequest
+from fedjob_workloads._tables.drafting.workload import drafting_of, drafting_of_model
 
 _NUMBER: Final = re.compile(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?")
 _OBSTACLES: Final = {

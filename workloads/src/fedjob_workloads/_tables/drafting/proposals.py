@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from fedjob._manifest.request import TablesRequest
 from fedjob_protocol._codes.errors import shortened
+from fedjob_workloads._tables.drafting.request import TablesRequest
 
 _REASONS: Final = {
     "group": "patients seem to have several rows, which then stay together",

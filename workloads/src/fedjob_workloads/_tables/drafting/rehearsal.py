@@ -8,9 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedjob._errors import UsageError
-from fedjob._local.processes import BASE_SECONDS, SURVEY, ask_module
+from fedjob._local.processes import BASE_SECONDS, ask_module
 from fedjob._manifest.reading import with_layout
-from fedjob._manifest.workload import drafting_of
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
@@ -18,7 +17,9 @@ from fedjob_operator._core.state.clients import client_indices
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import ClientConfig
+from fedjob_workloads._tables.drafting import SURVEY
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.drafting.workload import drafting_of
 from fedjob_workloads._tables.survey.totals import without_figures
 
 

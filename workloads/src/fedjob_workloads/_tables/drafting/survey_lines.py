@@ -24,17 +24,12 @@ def findings(survey: TableSurvey) -> list[str]:
     return lines
 
 
-def data_set_of(survey: TableSurvey) -> str | None:
-    """Return ``images`` or ``texts``; ``None`` for tables."""
-    return survey.sites[0].summary.design.data_set if survey.sites else None
-
-
 def contents(survey: TableSurvey) -> Iterator[str]:
     """Yield a line for each site and column."""
     if survey.basis is Basis.MANIFEST:
         yield from (f"site {site.name}: {site.summary.rows} training rows" for site in survey.sites)
         return
-    if data_set_of(survey):
+    if survey.sites and survey.sites[0].summary.design.data_set:  # images or texts
         yield from _example_contents(survey)
         return
     for site in survey.sites:

@@ -5,33 +5,16 @@ is a job that predicts one column of the sites' tables; any other request is ref
 """
 
 from fedjob._errors import UsageError
-from fedjob._manifest.request import CatalogueSource, FederationDraft, OfferedExamplesRequest, Offers, TablesRequest
-from fedjob._manifest.workload import all_draftings
+from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._observer import option
 from fedjob_workloads._tables.drafting.federation.label_draft import draft_for_label
 from fedjob_workloads._tables.drafting.files import check_outcome, label_request
-
-
-def draft_for(
-    name: str, offers: Offers, request: TablesRequest | OfferedExamplesRequest, *, data: str | None, secure: bool | None
-) -> FederationDraft:
-    """Draft a job for the sites that offer a data set.
-
-    Args:
-        name: Name of the federation.
-        offers: The offer of each site.
-        request: The user's options.
-        data: Name of the data set; ``None`` if the sites offer only one.
-        secure: Whether to use secure aggregation; with ``None``, the number of sites decides.
-
-    Raises:
-        FedjobError: If the options are wrong, or the sites would not run the job.
-    """
-    return draft_from(CatalogueSource(federation=name, offers=offers, data=data, secure=secure), request)
+from fedjob_workloads._tables.drafting.request import OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.drafting.workload import all_draftings
 
 
 def draft_from(source: CatalogueSource, request: TablesRequest | OfferedExamplesRequest) -> FederationDraft:
-    """Draft a job from a catalogue; raise `FedjobError` like `draft_for`."""
+    """Draft a job from a catalogue; raise `FedjobError` if the options are wrong, or the sites would not run it."""
     if isinstance(request, TablesRequest):
         _refuse_file_options(request)
         check_outcome(request)

@@ -11,18 +11,17 @@ from typing import Any
 from fedjob._errors import DataError, ManifestError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers, TablesRequest
-from fedjob._manifest.workload import drafting_of
+from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers
 from fedjob._observer import option
 from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, used_columns
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.keys import key_among, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES, Outcome
-from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, all_values, is_textual, is_usable, name_of
+from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, is_textual, is_usable, name_of
 from fedjob_workloads._tables.drafting.federation.table_draft import (
     declare_columns,
     finished_draft,
@@ -38,6 +37,8 @@ from fedjob_workloads._tables.drafting.label_draft import (
     label_document,
     stated_model,
 )
+from fedjob_workloads._tables.drafting.request import TablesRequest
+from fedjob_workloads._tables.drafting.workload import drafting_of
 
 
 def draft_for_label(request: TablesRequest, source: CatalogueSource) -> FederationDraft:

@@ -5,33 +5,24 @@ The draft is that of any federation, from the project's part of the catalogue. A
 """
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from pydantic.alias_generators import to_snake
 
 from fedjob._errors import ManifestError, UsageError
 from fedjob._federation.project_offers import check_covered, project_offers
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource, FederationDraft, TablesRequest
+from fedjob._manifest.request import CatalogueSource, FederationDraft
+from fedjob._tables import RequestDraft
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document
 from fedjob_operator._build.requested_job import UnfitRequestError, parse_analysis, requested_job, subject_of
 from fedjob_protocol._federation.project_api import ProjectView
-from fedjob_protocol._federation.requested_analysis import RequestedAnalysis
 from fedjob_protocol._privacy.settings import MIN_PARTIES
 from fedjob_workloads._tables.drafting.federation.draft import draft_from
+from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.listing.derived import with_derived
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RequestDraft:
-    """An analysis that is ready to be signed."""
-
-    analysis: RequestedAnalysis
-    subject: str
-    notes: tuple[str, ...]
-    warnings: tuple[str, ...]
 
 
 def draft_in_project(federation: str, view: ProjectView, request: TablesRequest) -> FederationDraft:

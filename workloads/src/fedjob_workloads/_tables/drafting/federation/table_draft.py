@@ -1,4 +1,4 @@
-"""The steps that all drafts for a federation's tables share, whether the engine or a workload makes them.
+"""The steps that all drafts for a federation's tables share.
 
 A draft chooses its sites (`with_sites`), leaves out the columns that some of them lack (`ignore_partial_columns`),
 lists the others if it has secure aggregation (`declare_columns`), and is checked (`finished_draft`). The steps change
@@ -13,7 +13,7 @@ from fedjob._errors import DataError, UsageError
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.site_group import SiteGroup, choose_data, choose_sites
 from fedjob._manifest.reading import check_document
-from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers, TablesRequest
+from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers
 from fedjob._observer import option
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.units import listed_keys, used_columns
@@ -21,6 +21,7 @@ from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_workloads._tables.catalogue.offered_values import name_of
+from fedjob_workloads._tables.drafting.request import TablesRequest
 
 
 def with_sites(request: TablesRequest, source: CatalogueSource) -> tuple[TablesRequest, SiteGroup]:
