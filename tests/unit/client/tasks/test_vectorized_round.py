@@ -100,7 +100,6 @@ def host(tmp_path, monkeypatch):
     """Return a factory of hosts whose `Counting` trainers are their own groups."""
     monkeypatch.setattr(lanes, "_vectorizable", inner_trainer)
     monkeypatch.setattr(vectorized_round, "group_of", lambda trainer, *_: inner_trainer(trainer))
-    monkeypatch.setattr(vectorized_round, "try_group", lambda *_: None)
     FATES.clear()
     SIZES.clear()
     return lambda **job: process(a_host_config(Counting, **{"hosts": 10, "data": {"partition": None}} | job), tmp_path)

@@ -1,4 +1,4 @@
-"""Tell in `fedjob try` whether ``training.vectorize`` is possible, and whether it pays.
+"""Tell in `fedjob try` whether ``training.vectorize`` pays.
 
 With that setting, a host trains a group of clients in one pass. This module times some clients in both ways, from the
 initial model ``base``.
@@ -15,8 +15,7 @@ from typing import Any, Final
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._tasks.lanes import Lane, group_of, has_groups, lane_of, train_lanes
-from fedjob_client._tasks.training_checks import check_training, try_group
+from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
 from fedjob_client._training.copies import lent
 from fedjob_client._training.training import trained
 from fedjob_client._vectorize.interface import Group
@@ -32,14 +31,6 @@ PASSES: Final = 3
 """The fastest pass counts, since the first one also fills caches."""
 WORTHWHILE: Final = 1.25
 """The least speed-up for which the setting is recommended."""
-
-
-def check_possible(job: Loaded) -> None:
-    """Raise the error with which a client would refuse the settings of the training."""
-    check_training(job)
-    training = job.config.training
-    if training and has_groups(job.config, training):
-        try_group(job, training)
 
 
 def tell_gain(host: ClientConfig, base: Params, preparation: Preparation | None) -> dict[str, Any]:
@@ -85,7 +76,7 @@ class _Race:
 
     def seconds(self) -> tuple[int, float, float]:
         """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
-        self._call(self._indices[0], lambda job: try_group(job, self._training, self._base))
+        self._call(self._indices[0], lambda job: group_of(job.trainer, self._base, self._config(job)))  # may refuse
         self._timed(self._choose_clients)
         passes = [(self._timed(self._one_by_one), self._timed(self._together)) for _ in range(PASSES)]
         return len(self._indices), min(alone for alone, _ in passes), min(together for _, together in passes)

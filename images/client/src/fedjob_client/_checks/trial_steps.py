@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob_client._checks.first_round import first_round
-from fedjob_client._checks.groups import check_possible, tell_gain
+from fedjob_client._checks.groups import tell_gain
 from fedjob_client._checks.pair import _update_digest
 from fedjob_client._checks.script_model import check_script
 from fedjob_client._checks.script_restart import after_update
@@ -30,7 +30,7 @@ from fedjob_client._lifecycle.pickling import dumps, loads
 from fedjob_client._lifecycle.workload import data_part
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
-from fedjob_client._tasks.training_checks import check_scales
+from fedjob_client._tasks.training_checks import check_scales, check_training
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -97,8 +97,7 @@ def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOpti
             job.call(index, lambda _: None, preparation=preparation)  # only applies the preparation
         base: Params = {}
         digest = ""
-        if config.training:
-            job.call(index, check_possible, preparation=preparation)
+        job.call(index, check_training, preparation=preparation)
         if traits.trains:
             base, digest = _call_trainer(results, job, training, options)
         elif traits.fits_regression:  # train with the default strategy instead, to have a model to evaluate

@@ -6,8 +6,7 @@ Tables, images and texts are read by a workload.
 `partition`, `users` and `whole_groups` divide one data set among the clients of a simulation. A member brings its own
 file, which a job may read only as the site's `offer` says.
 
-A *grid* is a file's raw cells, a *place* is a column's position, and a *gap* is a missing value. A *side* of a split is
-training, validation or test. An example's *owner* is the index of the client that gets it.
+A *side* of a split is training, validation or test. An example's *owner* is the index of the client that gets it.
 
 This folder imports only `fedjob_client.data`, the client's errors and the protocol. Start with `registry`.
 """

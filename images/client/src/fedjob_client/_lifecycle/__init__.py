@@ -10,13 +10,12 @@ An object is *shared* if it belongs to the process rather than to one client, as
 neither hashed nor stored. An attribute is *unstable* if the constructor gives it another value each time, as in
 ``self.id = uuid4()``; it is always stored. In this folder, a *base* is the frozen, pretrained part of a model.
 
-- Creating and calling: `loader`, `loaded`, `identity`.
+- Creating and calling: `loader`, `loaded`, `identity`. `workload` has the questions to a workload.
 - State: `keeper` decides when to store, `states` what, and `state_files` where. `generators` and `transforms`
   have the random numbers, and `devices` moves a state between CPU and GPUs.
 - Inferred state: `attributes`, `fingerprints`, `parts`, `profile`, `pickling`, `loop_traces`.
 - A shortcut of a host, which changes no result: `base_cache`.
 - Facts that the job compares: `provenance` for files and code, `model_signature` for classes and pretrained weights.
 
-This folder may import `_differential`, `_training`, `_tables` and the layers below them, but not `_tasks`. Start with
-`loaded`.
+This folder may import `_differential`, `_training` and the layers below them, but not `_tasks`. Start with `loaded`.
 """

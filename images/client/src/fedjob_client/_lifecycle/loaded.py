@@ -107,12 +107,6 @@ class Loaded:
         return table_of(self.trainer)
 
     @property
-    def examples(self) -> SurveyedTrainer | None:
-        """The trainer of the data sets ``images`` and ``texts``, which `table` returns too; otherwise ``None``."""
-        table = self.table
-        return table if table is not None and table.has_examples else None
-
-    @property
     def preparation(self) -> Preparation | None:
         """The rules by which the rows of `table` become examples; ``None`` before the survey, or without a table."""
         return current_preparation(self.trainer)

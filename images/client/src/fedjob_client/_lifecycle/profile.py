@@ -45,8 +45,6 @@ class TrainerProfile:
         """True if the trainer is one of ours, whose attributes need no inspection."""
         self.unstable: frozenset[str] | None = None
         """Attributes that the constructor creates differently each time. Only a host finds them out."""
-        self.has_tried_group = False
-        """True once a group of ``training.vectorize`` has trained in this process."""
         self.has_failed_write = False
         """True from a failure to write a state until one is written."""
         self.watched_trainings: list[tuple[int, int]] = []

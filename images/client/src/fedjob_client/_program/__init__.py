@@ -1,9 +1,7 @@
-"""The running client: its HTTP routes, its one job, and its registration with another organisation's server.
+"""The running client: its HTTP routes, and its one job.
 
-A member only connects out; the server relays the operator's requests to it. So a site opens no port, and all clients
-have one API. A member's job passes the site's policy and `strict`. In a federation, each task also passes
-`mandate_guard`, and `refusal_reporter` tells the agent of a refusal. `auditor` records every message before it is sent,
-and `project` holds back the sums of a project's analysis until all its sites have accepted it. `pulse` sends the sign
-of life. *Samples* are held-out examples, which ``/predict`` returns with their true labels or continuations. This
-folder may import the client's folders from `_host` downwards. Start with `service`.
+`loading` loads the job, `steps` takes the operator's tasks, and `pulse` sends the sign of life. `predictions` answers
+``/predict``. *Samples* are held-out examples, which it returns with their true labels or continuations. The site's
+agent extends this program for a member. This folder may import the client's folders from `_host` downwards. Start with
+`service`.
 """

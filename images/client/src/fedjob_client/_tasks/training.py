@@ -24,7 +24,7 @@ from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import watching_globals
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.gpu_check import check_gpu_use
-from fedjob_client._tasks.training_checks import check_scales, check_training, check_training_of_table
+from fedjob_client._tasks.training_checks import check_scales, check_training
 from fedjob_client._training.encoding import EncodedUpdate, without_weights
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrow_tensors
@@ -88,7 +88,6 @@ def check_support(job: Loaded) -> Differential | None:
 def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
     settings = _checked_settings(job)
-    trainer = check_training_of_table(job, trainer, given, task)
     update = initial(trainer, given, task)
     has_custom_trainer = bool(job.config.trainer)
     if has_custom_trainer:  # its LoRA adapter has to load outside the job; a built-in model is exported whole

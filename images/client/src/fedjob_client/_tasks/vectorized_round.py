@@ -25,7 +25,7 @@ from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.lanes import Lane, group_of, has_groups, lane_of, train_lanes
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
-from fedjob_client._tasks.training_checks import check_job, try_group
+from fedjob_client._tasks.training_checks import check_job
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.work import Work, state_step
 from fedjob_client._training.encoding import EncodedUpdate
@@ -102,7 +102,6 @@ class GroupWork(Work):
         if config.privacy and config.privacy.differential:
             check_settings(config, config.privacy.differential.unit)
         prepare(job.trainer, model.preparation)
-        try_group(job, settings, model.params)  # a trial step, once in each process
         quantized_names = narrow_tensors(job.trainer, model.params, settings, config.traits)
         client = _Client(job, model, task.round, client_task, self._release)
         train_config = TrainConfig(**vars(settings), round=task.round, check_cancelled=self._check_cancelled)

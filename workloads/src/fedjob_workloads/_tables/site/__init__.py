@@ -7,9 +7,9 @@ figure may describe. An *own client* is started by the job's owner, who has its 
 A level is *rare* if it has too few patients for its count to leave the site. The *outcome* is the label after
 ``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives the label away.
 
-Start with `trainer`, which joins these steps:
+Start with `trainer`, which implements the client's `SurveyedTrainer` with these steps:
 
-- Reading: `source` opens a `site_table`, with the functions in `reading`.
+- Reading: `source` opens a `site_table`, with the functions in `opening`.
 - The survey: `statistics` and `column_summary`; under ``spec.privacy``, `declared`.
 - Refusals: `guard` applies `limits`, `small_groups` and `strict`.
 - Encoding: `preprocessing` for trainers, `rows` for algorithms, and `prediction` for new rows.

@@ -66,6 +66,13 @@ class _Lane:
         return int(stored.nbytes)
 
 
+def check_dense(model_class: type) -> None:
+    """Raise `SettingsError` if a built-in model cannot be vectorized."""
+    if not issubclass(model_class, DENSE):
+        cause = f"the model {model_class.__name__} does not consist of dense layers over independent rows"
+        raise SettingsError(f"training.vectorize: {cause}; remove the setting")
+
+
 class DenseGroup:
     """Implements `Group` for the clients of `fedjob_client.builtin.BuiltinTrainer`.
 
@@ -80,9 +87,7 @@ class DenseGroup:
     """
 
     def __init__(self, model: Model, params: Params, config: TrainConfig, on_gpu: type[StackedDescent] | None) -> None:
-        if not isinstance(model, DENSE):
-            cause = f"the model {type(model).__name__} does not consist of dense layers over independent rows"
-            raise SettingsError(f"training.vectorize: {cause}; remove the setting")
+        check_dense(type(model))
         self._model = model
         self._params = params
         self._config = config
