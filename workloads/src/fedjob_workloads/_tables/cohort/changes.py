@@ -8,7 +8,6 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedjob_client._datasets.reader_process import ask_reader
 from fedjob_client._policy.cohort_state import (
     CHANGE_SECONDS,
     CohortState,
@@ -22,6 +21,7 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol.config import ONE_THREAD
 from fedjob_workloads._tables.cohort.orders import CohortOrder, CohortOutcome, ForgetOrder, FreezeOrder, source_of
+from fedjob_workloads._tables.reading.reader_process import ask_reader
 
 
 def freeze(policy: SitePolicy, project: Project, folder: Path, state_dir: Path) -> CohortState:

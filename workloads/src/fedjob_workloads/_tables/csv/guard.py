@@ -13,13 +13,13 @@ from typing import NoReturn
 
 import numpy as np
 
-from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.offer import Offer, small_groups_rule
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patients_by_code, patients_of
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_workloads._tables.reading.grid import Grid, distinct
+from fedjob_workloads._tables.reading.singling_out import singles_out
 
 
 class CsvGuard:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from fedjob_client._datasets.offer import offer_of
-from fedjob_client._datasets.users import check_not_member, held_out_of_each
 from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
 from fedjob_client.data.dataset import Array, Source, Split, path_of, random_generator
 from fedjob_client.errors import DataError
@@ -29,6 +28,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._tables.csv.parameters import CsvParameters
+from fedjob_workloads._tables.reading.held_out_users import check_not_member, held_out_of_each
 from fedjob_workloads._tables.reading.reader import naming
 
 if TYPE_CHECKING:

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter
 
-from fedjob_client._datasets.reader_process import ask_reader
 from fedjob_client._policy.columns import column_terms, listed_kinds
 from fedjob_client._policy.offers import CSV, declared_format, has_examples
 from fedjob_client._policy.policy import SitePolicy, query_of
@@ -17,6 +16,7 @@ from fedjob_client.errors import DataError
 from fedjob_protocol._tables.column_terms import ColumnTerms
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.wire import Line, Message
+from fedjob_workloads._tables.reading.reader_process import ask_reader
 
 NPZ: Final = "npz"
 READING_SECONDS: Final = 1800.0

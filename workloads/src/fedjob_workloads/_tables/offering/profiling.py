@@ -18,7 +18,6 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.downloads import local_copy, local_table
-from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.npz import read_array
 from fedjob_client._policy.examples import class_names
 from fedjob_client._policy.offers import CSV, EXAMPLES
@@ -64,6 +63,7 @@ from fedjob_workloads._tables.reading.personal import (
 )
 from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.recoding import recoded
+from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.reading.split_column import given_split
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import gaps

@@ -24,7 +24,6 @@ from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.shared import Results, SharedData
-from fedjob_client._datasets.users import check_not_member, held_out_of_each
 from fedjob_client._datasets.whole_groups import group_owners, held_out, single_groups
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client.data.dataset import Array, Split, path_of
@@ -41,6 +40,7 @@ from fedjob_workloads._tables.media.images import ImagesParameters
 from fedjob_workloads._tables.media.label_warnings import Fault, class_doubts, contradictions
 from fedjob_workloads._tables.media.listing import Listing
 from fedjob_workloads._tables.media.texts import TextsParameters
+from fedjob_workloads._tables.reading.held_out_users import check_not_member, held_out_of_each
 from fedjob_workloads._tables.reading.table import Column, Table
 from fedjob_workloads._tables.site.cells import gaps
 from fedjob_workloads._tables.site.opening.labels import blank_label

@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final, TypeAlias
 
 from fedjob_client._datasets.disclosure import Disclosure
-from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.offer import small_groups_rule
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Algorithm, DisclosureError, State
+from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.site.rows import JoiningSite, PreparedRows
 
 REMEDY: Final = "use fewer columns, or state the exception in the site's policy"

@@ -15,7 +15,6 @@ from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.partition import Parts
 from fedjob_client._datasets.shared import Results, SharedData
-from fedjob_client._datasets.users import check_not_member
 from fedjob_client._datasets.whole_groups import refuse_parted_patients
 from fedjob_client.data.dataset import path_of
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
@@ -26,6 +25,7 @@ from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.reading.held_out_users import check_not_member
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.cells import gaps

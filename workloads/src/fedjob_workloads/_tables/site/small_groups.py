@@ -10,11 +10,11 @@ The result never depends on whether a value that the job names is among the rare
 
 from collections.abc import Iterable
 
-from fedjob_client._datasets.groups import singles_out
 from fedjob_client._datasets.offer import Offer
 from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_workloads._tables.formula import tree
+from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.cells import gaps

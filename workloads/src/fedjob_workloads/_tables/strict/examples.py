@@ -10,12 +10,12 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._datasets.groups import singles_out
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_workloads._tables.pooled.isolation import isolates_few
+from fedjob_workloads._tables.reading.singling_out import singles_out
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 _BLOCK_ROWS: Final = 16_384

@@ -14,7 +14,6 @@ import numpy as np
 
 from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.registry import limited
-from fedjob_client._datasets.users import held_out_of_each
 from fedjob_client._datasets.whole_groups import group_owners, held_out_patients, refuse_parted_patients
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import ColumnError, SettingsError
@@ -23,6 +22,7 @@ from fedjob_protocol._tables.columns import in_order
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 from fedjob_workloads._tables.csv.table import SPLIT_SEED
 from fedjob_workloads._tables.data_set import TableParameters
+from fedjob_workloads._tables.reading.held_out_users import held_out_of_each
 from fedjob_workloads._tables.site.opening.labels import coded
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
