@@ -3,7 +3,7 @@
 Each data set registers a function with ``@built_in``. `digits`, `mnist`, `cifar10`, `synthetic` and `npz` give arrays.
 Tables, images and texts are read by a workload.
 
-`partition`, `users` and `whole_groups` divide one data set among the clients of a simulation. A member brings its own
+`partition` and `whole_groups` divide one data set among the clients of a simulation. A member brings its own
 file, which a job may read only as the site's `offer` says.
 
 A *side* of a split is training, validation or test. An example's *owner* is the index of the client that gets it.

@@ -10,6 +10,6 @@ with -1 for a missing one: ``a, b, a, NA`` has the codes ``0, 1, 0, -1``. *Level
 is *released* if the site's own policy declares it to be an ordinary one, whatever it looks like. Each guess adds a
 *note*, which names the parameter that overrides it.
 
-pyarrow starts a thread when it is imported, so the modules that use it are imported only after a fork. Of `_datasets`,
-this folder imports only `hashing`, `split_column` and `cohort_state`. Start with `reader`.
+pyarrow starts a thread when it is imported, so the modules that use it are imported only after a fork.
+Start with `reader`.
 """
