@@ -29,7 +29,9 @@ async def _send(
     if (url.scheme, url.host, url.port) != (server.scheme, server.host, server.port):
         raise aiohttp.ClientConnectionError(f"{url.origin()} is not the API server; a redirect there is not followed")
     try:
-        credentials = login.cached() or await asyncio.to_thread(login.credentials)
+        credentials = login.cached()
+        if credentials is None:
+            credentials = await asyncio.to_thread(login.credentials)
         _prepare(request, login, credentials)
         response = await handler(request)
     except LoginError as error:  # callers retry the errors of aiohttp

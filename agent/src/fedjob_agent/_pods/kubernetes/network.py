@@ -4,8 +4,8 @@ import errno
 import os
 import socket
 import struct
+from collections import defaultdict
 from contextlib import suppress
-from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
@@ -15,16 +15,11 @@ from fedjob_protocol.wire import Message
 
 DNS_PORT: Final = 53
 RESOLVER_FILE: Final = Path("/etc/resolv.conf")
-IPV6_FILE: Final = Path("/proc/net/if_inet6")
 _BLOCKED: Final = (
     *(errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EPERM, errno.EACCES),
     *(errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT),  # the pod lacks this family of addresses
 )
 """The errors by which a network rejects a connection. Others, such as a lack of memory, prove nothing."""
-_GET_FLAGS: Final = 0x8913
-_GET_ADDRESS: Final = 0x8915
-_UP: Final = 0x1
-_LOOPBACK: Final = 0x8
 
 
 class Target(Message):
@@ -104,23 +99,16 @@ def own_resolver(namespace: str) -> Resolver | None:
 
 def own_interfaces() -> list[Interface]:
     """Return the network devices of this pod, which runs on Linux."""
-    ipv6 = []
-    with suppress(FileNotFoundError):  # the kernel has no IPv6
-        ipv6 = [line.split() for line in IPV6_FILE.read_text().splitlines()]
+    import psutil  # noqa: PLC0415 - the agent imports this module too, and does not need it
+
+    addresses = defaultdict[str, list[str]](list)
+    for label, entries in psutil.net_if_addrs().items():
+        device = label.partition(":")[0]  # a second address may have a label such as eth0:1
+        of_ip = [entry.address for entry in entries if entry.family in (socket.AF_INET, socket.AF_INET6)]
+        addresses[device] += [address.partition("%")[0] for address in of_ip]  # as in fe80::1%eth0
     interfaces = []
-    for _, name in socket.if_nameindex():
-        (flags,) = struct.unpack_from("H", _setting(name, _GET_FLAGS))
-        addresses = [str(IPv6Address(int(words[0], 16))) for words in ipv6 if words[-1] == name]
-        with suppress(OSError):  # it has no IPv4 address
-            addresses.append(str(ip_address(_setting(name, _GET_ADDRESS)[4:8])))
-        if not flags & _LOOPBACK:
-            interfaces.append(Interface(name=name, is_up=bool(flags & _UP), addresses=tuple(addresses)))
+    for name, stats in psutil.net_if_stats().items():
+        flags = stats.flags.split(",")  # not `isup`, which also needs a carrier
+        if "loopback" not in flags:
+            interfaces.append(Interface(name=name, is_up="up" in flags, addresses=tuple(addresses[name])))
     return interfaces
-
-
-def _setting(interface: str, request: int) -> bytes:
-    """Return the value in a ``struct ifreq`` of netdevice(7)."""
-    import fcntl  # noqa: PLC0415 - an agent on Windows imports this module too
-
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        return fcntl.ioctl(any_socket, request, struct.pack("40s", os.fsencode(interface)))[16:]

@@ -3,13 +3,14 @@
 import errno
 import secrets
 import socket
-import struct
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from socketserver import BaseRequestHandler, UDPServer
+from unittest.mock import Mock
 
+import psutil
 import pytest
 
 from fedjob_agent._pods.kubernetes import isolation, listener, network, probe
@@ -227,24 +228,21 @@ def test_a_second_interface_holds_the_pod(host, released, interfaces, allow, sec
     assert (opening.way, second.name in opening.detail, released.done()) == (Way.INTERFACE, True, False)
 
 
-def test_the_devices_are_read_from_the_kernel(tmp_path, monkeypatch):
-    flags = {"lo": 0x49, "eth0": 0x1043, "sit0": 0x80}
-
-    def setting(name, request):
-        if request == network._GET_FLAGS:
-            return struct.pack("H22x", flags[name])
-        if name == "sit0":
-            raise OSError(errno.EADDRNOTAVAIL, "no address")
-        return struct.pack("H2x4B16x", socket.AF_INET, 10, 0, 0, 7)
-
-    assert network._setting("lo", network._GET_ADDRESS)[4:8] == socket.inet_aton("127.0.0.1")
+def test_the_devices_are_read_from_the_kernel(monkeypatch):
     assert "lo" not in [interface.name for interface in network.own_interfaces()]
-    monkeypatch.setattr(network, "_setting", setting)
-    monkeypatch.setattr(socket, "if_nameindex", lambda: list(enumerate(flags)))
-    monkeypatch.setattr(network, "IPV6_FILE", tmp_path / "if_inet6")
-    assert network.own_interfaces()[0].addresses == ("10.0.0.7",)
-    network.IPV6_FILE.write_text(f"{1:032x} 01 80 10 80       lo\nfd00{7:028x} 02 40 00 80     eth0\n")
-    own = Interface(name="eth0", is_up=True, addresses=("fd00::7", "10.0.0.7"))
+    flags = {"lo": "up,loopback,running", "eth0": "up,broadcast", "sit0": "noarp"}
+    entries = {
+        "eth0": [
+            (socket.AF_INET, "10.0.0.7"),
+            (socket.AF_INET6, "fe80::7%eth0"),
+            (psutil.AF_LINK, "02:00:00:00:00:07"),
+        ],
+        "eth0:1": [(socket.AF_INET, "10.0.0.8")],
+    }
+    addresses = {name: [Mock(family=kind, address=text) for kind, text in each] for name, each in entries.items()}
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: addresses)
+    monkeypatch.setattr(psutil, "net_if_stats", lambda: {name: Mock(flags=text) for name, text in flags.items()})
+    own = Interface(name="eth0", is_up=True, addresses=("10.0.0.7", "fe80::7", "10.0.0.8"))
     assert network.own_interfaces() == [own, Interface(name="sit0", is_up=False)]
 
 
