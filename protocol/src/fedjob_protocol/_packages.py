@@ -3,7 +3,15 @@
 from typing import Final
 
 OUR_PACKAGES: Final = frozenset(
-    {"fedjob", "fedjob_aggregator", "fedjob_client", "fedjob_operator", "fedjob_protocol", "fedjob_workloads"}
+    {
+        "fedjob",
+        "fedjob_agent",
+        "fedjob_aggregator",
+        "fedjob_client",
+        "fedjob_operator",
+        "fedjob_protocol",
+        "fedjob_workloads",
+    }
 )
 
 

@@ -1,1 +1,1 @@
-"""The command line of ``fedjob-client`` at a site. `_approval` and `_offer` have their own commands."""
+"""The command line of ``fedjob-client`` at a site; `_approval` and `_offer` add to it. Start with `program`."""

@@ -1,8 +1,7 @@
 """The HTTP routes below ``/v1``, by which the operator gives a client its job and the job's steps.
 
-Each route parses its message and calls the client's `Service`. A member opens no port for these routes: it fetches the
-requests from its server, and calls them in memory. The service and the API's texts call it an outside or external
-client.
+Each route parses its message and calls the client's `Service`. A member, which the API's texts call an external client,
+opens no port for them: it fetches the requests from its server, and calls them in memory.
 """
 
 from fastapi import APIRouter
