@@ -6,8 +6,7 @@ The coordinator uses this to draft a job and to forecast refusals.
 from collections.abc import Iterable, Mapping
 
 from fedjob_protocol._federation.catalogue import OfferedColumn
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, short_answers, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, short_answers, value_key
 from fedjob_protocol._tables.summary import Kind
 
 

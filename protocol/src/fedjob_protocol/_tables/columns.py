@@ -4,29 +4,18 @@ The survey and the report both use this. Columns and levels are matched by their
 """
 
 import math
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from fedjob_protocol._numerics.sums import centred
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import UNUSABLE, ColumnSummary, Kind, SurveyedSite
 
 BySite: TypeAlias = Mapping[str, ColumnSummary]
 """The parts of one column by the name of their site. A site that lacks the column is absent."""
-_NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
 _NOISE: Final = 1e-18
 """A standard deviation below this comes from the rounding of the sums."""
-
-
-def in_order(keys: Iterable[str]) -> tuple[str, ...]:
-    """Sort numbers by value, then words by their characters."""
-
-    def rank(key: str) -> tuple[float, str]:
-        value = float(key) if _NUMBER.fullmatch(key) else math.inf
-        return value, key
-
-    return tuple(sorted(keys, key=rank))
 
 
 def by_column(sites: Sequence[SurveyedSite]) -> dict[str, BySite]:

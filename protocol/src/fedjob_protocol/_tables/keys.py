@@ -28,6 +28,7 @@ _PAIRS: Final = (("y", "n"), ("j", "n"), ("t", "f"), ("si", NO))
 """Yes and no, where one letter alone is ambiguous: ``f`` means false beside ``t``, but not beside ``m``."""
 _WHOLE: Final = re.compile(r"(?P<digits>[-+]?[0-9]+)(\.0*)?")
 _NUMBER: Final = re.compile(r"[-+]?([0-9]+(\.[0-9]*)?|\.[0-9]+)(e[-+]?[0-9]+)?")
+_PLAIN_NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
 
 
 def spelling(text: str) -> str:
@@ -84,6 +85,16 @@ def value_key(cell: str | float) -> str:
 def is_number(key: str) -> bool:
     """Return whether the key of a value is that of a number."""
     return bool(_NUMBER.fullmatch(key))
+
+
+def in_order(keys: Iterable[str]) -> tuple[str, ...]:
+    """Sort numbers by value, then words by their characters."""
+
+    def rank(key: str) -> tuple[float, str]:
+        value = float(key) if _PLAIN_NUMBER.fullmatch(key) else math.inf
+        return value, key
+
+    return tuple(sorted(keys, key=rank))
 
 
 def short_answers(keys: Collection[str]) -> dict[str, str]:

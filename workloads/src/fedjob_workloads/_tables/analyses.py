@@ -14,8 +14,7 @@ from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._federation.units import Columns, unit_key
 from fedjob_protocol._federation.workload import Sample, WorkloadAnalyses
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.parser import parse

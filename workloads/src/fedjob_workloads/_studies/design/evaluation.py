@@ -16,8 +16,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, name_key, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._tables.formula import functions, sites

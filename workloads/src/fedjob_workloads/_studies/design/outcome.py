@@ -17,8 +17,7 @@ import numpy as np
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, key_among, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, key_among, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._studies.design.model_frame import Frame

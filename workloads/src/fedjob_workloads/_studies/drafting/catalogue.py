@@ -20,8 +20,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, offered_columns, used_columns
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_workloads._studies.consent.rules import withholds_curves
 from fedjob_workloads._studies.design.outcome import PlanOutcome, outcome_of
 from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys

@@ -5,8 +5,7 @@ from functools import partial
 
 from pydantic import ValidationError
 
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, value_key
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._tables.drafting.request import TablesRequest

@@ -9,8 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from typing import Final
 
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_workloads._studies.schemas.plan import (
     MAX_MODELS,
 )

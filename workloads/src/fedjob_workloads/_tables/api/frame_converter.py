@@ -10,8 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from fedjob._errors import DataError
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import value_key
+from fedjob_protocol._tables.keys import in_order, value_key
 
 _MISSING_INTEGER: Final = -(2**31)
 """R's ``NA_integer_``."""

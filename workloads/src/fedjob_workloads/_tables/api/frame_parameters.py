@@ -13,8 +13,7 @@ from typing import Any, Final
 
 from fedjob._errors import DataError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import GAPS, is_number, name_key, value_key
+from fedjob_protocol._tables.keys import GAPS, in_order, is_number, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._tables.api.frame_converter import PlainFrame, logical_error
 from fedjob_workloads._tables.drafting.request import TablesRequest

@@ -3,7 +3,7 @@
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._messages.client_api import SurveyRequest
-from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.site_table import SiteTable, coded

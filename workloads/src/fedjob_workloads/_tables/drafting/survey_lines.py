@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.columns import BySite, by_column, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import Basis, Outcome, TableSurvey
 from fedjob_workloads._tables.paper.columns import has_levels, name_of, spelling
 

@@ -16,8 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import pairwise, product
 from typing import Final, TypeAlias
 
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, key_among, name_key, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, key_among, name_key, value_key
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import MAX_LEVELS
 from fedjob_workloads._tables.formula.tree import DOT, PRECEDENCE, SITE, FormulaError, Node, call_of

@@ -22,7 +22,8 @@ from fedjob_operator._report.suppression import (
     telling_zeros,
     with_cover,
 )
-from fedjob_protocol._tables.columns import BySite, by_column, in_order, is_left_out, level_rows, spread
+from fedjob_protocol._tables.columns import BySite, by_column, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Outcome, SiteSummary, SurveyedSite
 from fedjob_workloads._tables.paper.columns import has_levels, is_categorical, name_of, spelling

@@ -23,8 +23,7 @@ from fedjob_protocol._numerics.patients import (
     patients_by_code,
 )
 from fedjob_protocol._tables.column_rule import ColumnRule
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import GAPS, key_among, name_key, short_answers, spelling, value_key
+from fedjob_protocol._tables.keys import GAPS, in_order, key_among, name_key, short_answers, spelling, value_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
 from fedjob_workloads._tables.reading.codes import has_verbatim_codes, quoted_codes
 from fedjob_workloads._tables.reading.dates import read_days

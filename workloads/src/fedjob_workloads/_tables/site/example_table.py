@@ -30,8 +30,7 @@ from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import key_among, name_key
+from fedjob_protocol._tables.keys import in_order, key_among, name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme

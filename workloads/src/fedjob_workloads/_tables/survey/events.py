@@ -9,8 +9,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import is_number, value_key
+from fedjob_protocol._tables.keys import in_order, is_number, value_key
 from fedjob_protocol._tables.summary import NO, YES
 
 _DEAD: Final = frozenset({"dead", "death", "died", "deceased", "expired"})

@@ -16,8 +16,8 @@ from pydantic.alias_generators import to_camel
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._statistics.interface import Findings
-from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
-from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import in_order, near_names
 from fedjob_protocol._tables.summary import (
     MIN_CELL,
     NO,

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import in_order, level_rows
-from fedjob_protocol._tables.keys import is_number
+from fedjob_protocol._tables.columns import level_rows
+from fedjob_protocol._tables.keys import in_order, is_number
 from fedjob_protocol._tables.summary import Outcome, SurveyedSite
 
 MAX_CODES: Final = 10

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Sequence
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, in_order, is_left_out, level_rows, spread
-from fedjob_protocol._tables.keys import key_among
+from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
+from fedjob_protocol._tables.keys import in_order, key_among
 from fedjob_protocol._tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import (
     MAX_COLUMNS,

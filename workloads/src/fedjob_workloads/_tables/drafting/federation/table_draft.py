@@ -17,8 +17,7 @@ from fedjob._manifest.request import CatalogueSource, FederationDraft, Offers
 from fedjob._observer import option
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.units import listed_keys, used_columns
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.keys import in_order, near_names
 from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 from fedjob_workloads._tables.catalogue.offered_values import name_of
 from fedjob_workloads._tables.drafting.request import TablesRequest

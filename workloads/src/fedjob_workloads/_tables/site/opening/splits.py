@@ -18,7 +18,7 @@ from fedjob_client._datasets.whole_groups import group_owners, held_out_patients
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats, patients_of
-from fedjob_protocol._tables.columns import in_order
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 from fedjob_workloads._tables.csv.table import SPLIT_SEED
 from fedjob_workloads._tables.data_set import TableParameters

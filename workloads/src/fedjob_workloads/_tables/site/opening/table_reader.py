@@ -11,8 +11,7 @@ from pathlib import Path
 from fedjob_client._datasets.offer import Offer
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._tables.column_rule import Cell
-from fedjob_protocol._tables.columns import in_order
-from fedjob_protocol._tables.keys import name_key, value_key
+from fedjob_protocol._tables.keys import in_order, name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES, Design, Kind, Outcome
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.options import Wanted
