@@ -18,11 +18,11 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._numerics.tensors import Block, decode, read_header
-from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation, preparation_of
 from fedjob_protocol._tables.summary import NO, YES, Kind, SurveyedSite
 from fedjob_protocol.aggregator_api import RoundRecord
+from fedjob_workloads._tables.survey.columns import by_column
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.xgboost_format.features import FileColumn
 from fedjob_workloads._trees.xgboost_format.model import XGBOOST, Exported, as_xgboost

@@ -20,12 +20,12 @@ from fedjob_operator._report.numerals import METRIC_TITLES
 from fedjob_operator._report.performance import evenly_spaced, round_metrics
 from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page
-from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.algorithms import Curve
 from fedjob_workloads._tables.paper.columns import name_of
 from fedjob_workloads._tables.paper.data_methods import outcome_text
 from fedjob_workloads._tables.report import TableReport
+from fedjob_workloads._tables.survey.columns import by_column
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.parameters import TreeParameters
 from fedjob_workloads._trees.report_methods import tree_methods

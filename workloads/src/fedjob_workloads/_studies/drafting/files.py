@@ -16,7 +16,6 @@ from fedjob._manifest.reading import check_document
 from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import by_column, level_rows
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Sign, TableSurvey
 from fedjob_workloads._studies.drafting.document import formula_document
@@ -35,6 +34,7 @@ from fedjob_workloads._tables.drafting.document import check_privacy
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, with_workload_errors, without_privacy
 from fedjob_workloads._tables.drafting.request import Draft, TablesRequest
 from fedjob_workloads._tables.formula.tree import column as column_node
+from fedjob_workloads._tables.survey.columns import by_column, level_rows
 
 _NO_VALUE: Final = "(no value)"
 """The only category of a column whose models have no rows. A manifest has to list one."""

@@ -11,13 +11,13 @@ from collections.abc import Collection, Iterator, Mapping
 
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable, Cell, Report, Row, Variable
 from fedjob_operator._report.suppression import is_small
-from fedjob_protocol._tables.columns import BySite, spread
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, count_cell, tells_small_count
 from fedjob_workloads._studies.paper.names import Names
 from fedjob_workloads._studies.schemas.result import StudyResult
 from fedjob_workloads._tables.paper.columns import is_categorical
+from fedjob_workloads._tables.survey.columns import BySite, spread
 
 
 def site_table(

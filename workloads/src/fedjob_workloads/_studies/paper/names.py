@@ -13,7 +13,6 @@ from typing import Final
 from fedjob_operator._core.state.clients import site_name
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._records.site_names import with_site_names
-from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol._tables.keys import is_number, name_key, value_key
 from fedjob_protocol._tables.preparation import OTHER
@@ -25,6 +24,7 @@ from fedjob_workloads._studies.schemas.result import StudyResult, TableOne, term
 from fedjob_workloads._tables.formula.functions import source_column
 from fedjob_workloads._tables.paper.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_workloads._tables.schemas.estimates import Part
+from fedjob_workloads._tables.survey.columns import by_column
 
 _WORDS: Final = {NO: "no", YES: "yes"}
 

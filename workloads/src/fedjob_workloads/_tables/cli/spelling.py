@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from fedjob._errors import FedjobError
 from fedjob._local.folder import RunFolder
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_protocol._tables.columns import BySite, by_column
 from fedjob_workloads._tables.paper.columns import is_categorical, name_of, spelling
+from fedjob_workloads._tables.survey.columns import BySite, by_column
 
 
 def with_spelt_levels(lines: Sequence[str], folder: RunFolder, job: FederatedJob) -> Sequence[str]:

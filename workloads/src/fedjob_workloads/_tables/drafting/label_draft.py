@@ -17,7 +17,6 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._api.types import as_object
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.columns import level_rows
 from fedjob_protocol._tables.fit import NEWTON, FitState
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_workloads._tables.drafting.document import prediction_document
@@ -25,6 +24,7 @@ from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privac
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import Draft, TablesRequest
 from fedjob_workloads._tables.drafting.workload import drafting_of, drafting_of_model
+from fedjob_workloads._tables.survey.columns import level_rows
 
 _NUMBER: Final = re.compile(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?")
 _OBSTACLES: Final = {

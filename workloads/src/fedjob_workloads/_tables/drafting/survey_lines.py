@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import BySite, by_column, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import Basis, Outcome, TableSurvey
 from fedjob_workloads._tables.paper.columns import has_levels, name_of, spelling
+from fedjob_workloads._tables.survey.columns import BySite, by_column, is_left_out, level_rows, spread
 
 _WITHOUT_FIGURES: Final = "with differential privacy, the sites tell only their numbers of rows"
 

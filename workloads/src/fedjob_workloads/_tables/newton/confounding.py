@@ -13,13 +13,13 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._tables.columns import filled_columns, spread
 from fedjob_protocol._tables.preparation import Feature, Preparation
 from fedjob_protocol._tables.summary import ColumnSummary, SiteSummary, TableSurvey
 from fedjob_protocol.algorithms import State
 from fedjob_workloads._tables.newton.steps import basis_of, newton_step
 from fedjob_workloads._tables.newton.strategy import as_vector
 from fedjob_workloads._tables.schemas.estimates import Effect, changes_much
+from fedjob_workloads._tables.survey.columns import filled_columns, spread
 from fedjob_workloads._tables.survey.level_counts import rows_by_level
 
 FEW_ROWS: Final = 0.05

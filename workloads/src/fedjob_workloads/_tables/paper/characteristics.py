@@ -22,12 +22,12 @@ from fedjob_operator._report.suppression import (
     telling_zeros,
     with_cover,
 )
-from fedjob_protocol._tables.columns import BySite, by_column, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Outcome, SiteSummary, SurveyedSite
 from fedjob_workloads._tables.paper.columns import has_levels, is_categorical, name_of, spelling
 from fedjob_workloads._tables.paper.row_counts import sites_of_hidden_size, sum_of_shown
+from fedjob_workloads._tables.survey.columns import BySite, by_column, is_left_out, level_rows, spread
 from fedjob_workloads._tables.survey.level_counts import rows_by_level
 from fedjob_workloads._tables.survey.totals import ALL_SITES
 

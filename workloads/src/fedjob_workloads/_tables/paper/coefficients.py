@@ -10,11 +10,11 @@ from typing import Any
 
 from fedjob_operator._report.document import Coefficient
 from fedjob_protocol._numerics.distributions import critical_value, p_value
-from fedjob_protocol._tables.columns import by_column
 from fedjob_protocol._tables.fit import Estimate, Fit, Inestimable
 from fedjob_protocol._tables.preparation import INTERCEPT, Preparation
 from fedjob_protocol._tables.summary import NO, YES, SurveyedSite
 from fedjob_workloads._tables.paper.columns import has_levels, name_of, spelling
+from fedjob_workloads._tables.survey.columns import by_column
 
 
 def coefficients(

@@ -8,8 +8,8 @@ A summary's ``levels`` are its values with their counts of rows. A column of num
 from collections.abc import Sequence
 from typing import Final
 
-from fedjob_protocol._tables.columns import BySite, by_column
 from fedjob_protocol._tables.summary import NO, YES, Kind, SurveyedSite
+from fedjob_workloads._tables.survey.columns import BySite, by_column
 
 _YES_AND_NO: Final = {NO: "0 (no)", YES: "1 (yes)"}
 """Both spellings are shown, since a summary does not say which of them a file had."""

@@ -12,13 +12,13 @@ from fedjob_operator._report.job_results import JobResults
 from fedjob_operator._report.methods.phrases import counted, software
 from fedjob_operator._report.suppression import min_cell
 from fedjob_protocol._registry.builtin import STRATEGIES
-from fedjob_protocol._tables.columns import BySite, by_column
 from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Basis, Outcome
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_workloads._tables.paper.columns import name_of, spelling
 from fedjob_workloads._tables.paper.project import project_methods, project_sample
 from fedjob_workloads._tables.paper.row_counts import held_out_line
+from fedjob_workloads._tables.survey.columns import BySite, by_column
 
 
 def regression_of(results: JobResults) -> ModelTraits | None:

@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from fedjob_operator._api.resolve import built_in_parameter
 from fedjob_operator._report.job_results import JobResults
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import BySite, spread
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Basis, ColumnSummary
 from fedjob_workloads._tables.paper.columns import name_of
 from fedjob_workloads._tables.paper.data_methods import filled_columns, held_out_rows, input_columns, regression_of
+from fedjob_workloads._tables.survey.columns import BySite, spread
 
 
 def reports_effects(results: JobResults) -> bool:

@@ -25,7 +25,7 @@ class Column:
     """Numbers as float64 with NaN for gaps; for a category, positions in `levels` with -1 for gaps. Other kinds have
     only NaN."""
     levels: tuple[str, ...] = ()
-    """Keys of a category's values, in the order of `fedjob_protocol._tables.columns.in_order`."""
+    """Keys of a category's values, in the order of `fedjob_workloads._tables.survey.columns.in_order`."""
     spellings: tuple[str, ...] = ()
     """Each level as the file spells it."""
     is_worded: bool = False

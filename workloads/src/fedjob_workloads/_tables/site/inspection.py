@@ -18,7 +18,6 @@ from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
-from fedjob_protocol._tables.columns import spread
 from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, Kind, Sign
 from fedjob_workloads._tables.reading.table import Column
@@ -27,6 +26,7 @@ from fedjob_workloads._tables.site.missing_codes import missing_codes
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import column_keys
 from fedjob_workloads._tables.site.site_table import SiteTable
+from fedjob_workloads._tables.survey.columns import spread
 from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS, has_many_gaps
 from fedjob_workloads._tables.survey.warnings import missing_code, repeated
 

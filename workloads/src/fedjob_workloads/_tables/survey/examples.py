@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import level_rows
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome, SiteSummary, SurveyedSite
+from fedjob_workloads._tables.survey.columns import level_rows
 
 _LIST_THEM: Final = "list all classes in data.parameters.classes"
 

@@ -24,11 +24,11 @@ from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._statistics.interface import Findings
-from fedjob_protocol._tables.columns import level_rows, spread
 from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import MIN_CELL, ColumnSummary, Kind, Outcome, Sign, SiteSummary
 from fedjob_workloads._tables.survey import examples, rules
 from fedjob_workloads._tables.survey import warnings as _warnings
+from fedjob_workloads._tables.survey.columns import level_rows, spread
 from fedjob_workloads._tables.survey.events import MISCOUNTED, miscounted
 from fedjob_workloads._tables.survey.rules import CODINGS, PooledColumn, Sample
 from fedjob_workloads._tables.survey.warnings import SOME_SITE

@@ -16,7 +16,6 @@ from pydantic.alias_generators import to_camel
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._statistics.interface import Findings
-from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import in_order, near_names
 from fedjob_protocol._tables.summary import (
     MIN_CELL,
@@ -35,6 +34,7 @@ from fedjob_protocol._tables.summary import (
 from fedjob_workloads._tables.survey import examples as _examples
 from fedjob_workloads._tables.survey import open_label, rules
 from fedjob_workloads._tables.survey import warnings as _warnings
+from fedjob_workloads._tables.survey.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
 from fedjob_workloads._tables.survey.events import event_problems
 from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
 from fedjob_workloads._tables.survey.warnings import RECODE, leave_out

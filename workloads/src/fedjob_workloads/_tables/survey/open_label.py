@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.columns import level_rows
 from fedjob_protocol._tables.keys import in_order, is_number
 from fedjob_protocol._tables.summary import Outcome, SurveyedSite
+from fedjob_workloads._tables.survey.columns import level_rows
 
 MAX_CODES: Final = 10
 """The most whole numbers that are taken for classes."""

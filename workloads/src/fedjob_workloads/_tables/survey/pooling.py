@@ -13,7 +13,6 @@ from collections.abc import Iterable, Sequence
 
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
 from fedjob_protocol._tables.keys import in_order, key_among
 from fedjob_protocol._tables.preparation import MAX_INPUTS, OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import (
@@ -33,6 +32,7 @@ from fedjob_protocol._tables.summary import (
 from fedjob_protocol.declaration import Link
 from fedjob_protocol.wire import MAX_MESSAGE
 from fedjob_workloads._tables.survey import mismatches
+from fedjob_workloads._tables.survey.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
 from fedjob_workloads._tables.survey.open_label import needs_values
 
 

@@ -16,7 +16,6 @@ from typing import Annotated, Final, NamedTuple
 from pydantic import Field
 
 from fedjob_protocol._numerics.sums import LARGEST
-from fedjob_protocol._tables.columns import spread
 from fedjob_protocol._tables.summary import (
     MAX_LEVELS,
     MIN_CELL,
@@ -29,6 +28,7 @@ from fedjob_protocol._tables.summary import (
     Sign,
     SiteSummary,
 )
+from fedjob_workloads._tables.survey.columns import spread
 
 FAR_MEAN: Final = 2.0
 """Distance of a site's mean from the others', in the smaller of the two standard deviations."""
