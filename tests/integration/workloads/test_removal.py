@@ -1,15 +1,20 @@
-"""Without the folder of a workload, and after `make generate`, the product lacks only that workload."""
+"""The product without the code of workloads.
+
+Without one folder, and after `make generate`, it lacks only that workload. Without the whole package, the engine runs.
+"""
 
 import os
 import shutil
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.support.cohorts import cohorts, write_table
+from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
+from tests.support.cohorts import cohorts, study, write_table
 from tests.support.repository import DISTRIBUTIONS, ROOT
-from tests.support.runs import fedjob, manifest, write_manifest
+from tests.support.runs import Folder, fedjob, manifest, write_manifest
 
 pytestmark = pytest.mark.cold
 
@@ -28,6 +33,7 @@ DRAFTS = {
     "trees": (*TABLES, "--label", "ill", "--model", "trees"),
     "finetuning": ("--texts", "north.csv", "--label", "ill", "--base", "owner/base"),
 }
+LACKS_TABLES = "this installation lacks the code for tables; install fedjob with its workloads"
 IMPORT_EVERYTHING = """
 import importlib, pathlib, sys
 for source in map(pathlib.Path, sys.argv[1:]):
@@ -95,3 +101,69 @@ def test_the_product_lacks_only_the_removed_workload(removed, tmp_path):
         assert "odds ratio" in product.report_of("study.yaml")
     else:
         assert "Gradient-boosted trees" in product.report_of(product.manifest_of("trees"))
+
+
+SCRIPT = """
+from importlib.util import find_spec
+
+import numpy as np
+
+from fedjob_client import script
+
+assert find_spec("fedjob_workloads") is None
+model = {"weights": np.zeros(3, np.float32)}
+for epoch in script.rounds(model):
+    model["weights"] += 1
+    epoch.report(num_examples=10)
+"""
+
+
+@pytest.fixture
+def engine(tmp_path):
+    """Return a function that runs a command, in whose processes `fedjob_workloads` is absent."""
+    startup = tmp_path / "startup"
+    startup.mkdir()
+    (startup / "sitecustomize.py").write_text("import sys\nsys.modules['fedjob_workloads'] = None\n", encoding="utf-8")
+    (tmp_path / "work").mkdir()
+    return partial(fedjob, cwd=tmp_path / "work", PYTHONPATH=str(startup))
+
+
+def digests_of(run, manifest_file, folder):
+    done = run("run", manifest_file, "--dir", folder)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return Folder(folder).digests()
+
+
+def test_the_readmes_job_has_the_same_models_without_workloads(engine, tmp_path):
+    file = ROOT / "examples/01-minimal.yaml"
+    expected = digests_of(partial(fedjob, cwd=tmp_path), file, tmp_path / "whole")
+    assert digests_of(engine, file, tmp_path / "engine") == expected
+
+
+def test_a_masked_job_runs_without_workloads(engine, tmp_path):
+    assert len(set(digests_of(engine, ROOT / "examples/80-secure-sums.yaml", tmp_path / "run"))) == 11
+
+
+def test_a_script_runs_without_workloads(engine, tmp_path):
+    (tmp_path / "work/train.py").write_text(SCRIPT, encoding="utf-8")
+    groups = [{"name": "clients", "replicas": 2, "trainer": "train.py"}]
+    job = manifest("script", rounds=2, model={"name": "own"}, evaluation={"modes": []}, clientGroups=groups)
+    assert len(set(digests_of(engine, write_manifest(tmp_path / "work", job), tmp_path / "run"))) == 3
+
+
+def test_a_job_on_a_table_is_refused_without_workloads(engine, tmp_path):
+    done = engine("run", write_manifest(tmp_path / "work", study(tmp_path / "work", cohorts("logistic"))))
+    assert done.returncode != 0
+    assert "spec.data.name" in done.stderr
+    assert LACKS_TABLES in done.stderr
+    assert "Traceback" not in done.stderr
+
+
+def test_a_client_without_workloads_refuses_a_table(engine):
+    data = {"name": "table", "path": "north.csv"}
+    config = ClientConfig(job_uid="j", job_name="j", name="north", model={"name": "logistic"}, data=data)
+    settings = {CONFIG_VARIABLE: config.model_dump_json(by_alias=True)}
+    done = engine("-m", "fedjob_client", "--host", "127.0.0.1", "--port", 0, program=sys.executable, **settings)
+    assert done.returncode != 0
+    assert f"data table: {LACKS_TABLES}" in done.stderr
+    assert "Traceback" not in done.stderr

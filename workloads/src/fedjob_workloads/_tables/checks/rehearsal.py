@@ -127,7 +127,7 @@ def run(request: Request) -> Result:
             if config.algorithm is None or names_its_file:
                 raise
             raise DataError(f"{name}: {error}") from error
-        table = loaded.table
+        table = table_of(loaded.trainer)
         if table is None:
             raise DataError(f"{config.group} has the data set {config.data.name}; a data check needs table")
         trainers[name] = table
