@@ -52,12 +52,12 @@ class ColumnOrder(ABC):
         """Return the rows of a prediction's files in the order of the model, and notes; raise `DataError`."""
 
 
-class WorkloadColumns(ABC):
+class WorkloadColumns:
     """The part ``columns`` of a workload."""
 
-    @abstractmethod
     def first_order(self, config: ClientConfig) -> ColumnOrder:
         """Return the order that a client starts with. Called on the main thread."""
+        raise NotImplementedError
 
 
 def column_order(config: ClientConfig) -> ColumnOrder | None:

@@ -63,7 +63,7 @@ class ExampleTrainer(TableTrainer):
 
         A trial trains on a few examples, and has no other site that could name the classes which these lack.
         """
-        self.limits = self.limits.model_copy(update={"min_cell": 1})
+        self.table_source.limits = self.limits.model_copy(update={"min_cell": 1})
         summary = summarise(self.site.undivided(), Question(), self.limits)
         self._last_answer = (Question(), summary)
 

@@ -172,10 +172,6 @@ class TableTrainer(SurveyedTrainer):
     def limits(self) -> Disclosure:
         return self.table_source.limits
 
-    @limits.setter
-    def limits(self, limits: Disclosure) -> None:
-        self.table_source.limits = limits
-
     @property
     @override
     def clearance(self) -> Clearance | None:
