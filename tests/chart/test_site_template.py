@@ -6,9 +6,9 @@ import pytest
 import yaml
 
 from fedjob_agent._commands.program import main
-from fedjob_agent._pods.kubernetes.listener import LISTENER_PORT
 from fedjob_agent._pods.kubernetes.probe import PROBE_PORT
 from fedjob_agent._pods.kubernetes.template import check_template
+from fedjob_client._pods.kubernetes.listener import LISTENER_PORT
 from fedjob_client._pods.link import TRAINER_PORT
 from fedjob_client._policy.pod_settings import PodSettings
 from tests.chart.helm import KUBE_VERSION, SITE_CHART, HelmError, parse, setting

@@ -41,7 +41,7 @@ LISTENER = {
             {
                 "name": "listener",
                 "image": "client",
-                "command": ["python", "-m", "fedjob_agent._pods.kubernetes.listener"],
+                "command": ["python", "-m", "fedjob_client._pods.kubernetes.listener"],
                 "env": [{"name": "FEDJOB_LINK_HOST", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
             }
         ],

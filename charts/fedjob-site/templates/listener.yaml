@@ -23,7 +23,7 @@ spec:
       containers:
       - name: listener
         {{- include "site.ownContainer" . | nindent 8 }}
-        command: [python, -m, fedjob_agent._pods.kubernetes.listener]
+        command: [python, -m, fedjob_client._pods.kubernetes.listener]
         env:
         - {name: FEDJOB_LINK_HOST, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
         - {name: NVIDIA_VISIBLE_DEVICES, value: void}

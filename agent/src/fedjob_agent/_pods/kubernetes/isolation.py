@@ -19,9 +19,9 @@ from typing import Final
 
 from fedjob_agent._pods.kubernetes.api import Document
 from fedjob_agent._pods.kubernetes.documents import ROLE_LABEL
-from fedjob_agent._pods.kubernetes.listener import LISTENER_PORT, WORD_BYTES
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target, family_of, is_blocked, own_resolver
 from fedjob_agent._pods.kubernetes.probe import PROBE_PORT, ProbeOrder, ProbeResult, Trial
+from fedjob_client._pods.kubernetes.listener import LISTENER_PORT, WORD_BYTES
 from fedjob_client._pods.link import Link, LinkKeys, dial
 
 ATTEMPTS: Final = 3

@@ -13,9 +13,10 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
-from fedjob_agent._pods.kubernetes import isolation, listener, network, probe
+from fedjob_agent._pods.kubernetes import isolation, network, probe
 from fedjob_agent._pods.kubernetes.isolation import UnprovenError, Way, policy_problem, release_if_isolated
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target
+from fedjob_client._pods.kubernetes import listener
 from fedjob_client._pods.link import HOST_VARIABLE, LinkError, LinkKeys, dial
 from tests.support.waiting import wait_until
 
