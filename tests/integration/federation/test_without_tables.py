@@ -15,11 +15,12 @@ from tests.integration.federation.jobs import training
 from tests.support.federations import CLIENT, Daemon
 from tests.support.runs import fedjob
 from tests.unit.client.federation.approval.hospital import a_study, an_analysis
-from tests.unit.client.federation.projects.site import NAME, ProjectSite
+from tests.unit.client.federation.projects.site import NAME, ProjectSite, a_project
 
 pytestmark = [pytest.mark.cold, pytest.mark.skipif(sys.platform == "win32", reason="needs a named pipe")]
 
 INSTALL = "install fedjob with its workloads"
+LISTED = {"name": "main", "formula": "ill ~ age"}
 
 
 @pytest.fixture
@@ -43,6 +44,7 @@ def test_a_site_trains_but_neither_offers_nor_reads_its_table(heart, without_tab
     table = {"path": "patients.csv", "offer": {"age": {}, "ill": {"categories": ["no", "yes"]}}}
     data = {"patients": table, "made-up": {"name": "synthetic-logistic"}}
     policy = {"data": data, "trainers": ["builtin:logistic"], "statistics": {}, "approval": "Policy"}
+    policy["analyses"] = [LISTED]
     (folder / "site.yaml").write_text(json.dumps(policy))
     hub = heart.hub
     heart.command("federation", "invite", "heart", "north")
@@ -62,7 +64,7 @@ def test_a_site_trains_but_neither_offers_nor_reads_its_table(heart, without_tab
 
 def test_a_site_refuses_its_jobs_and_projects_and_keeps_their_cohorts_until_they_end(without_tables, tmp_path):
     site = ProjectSite(tmp_path / "north")
-    site.accept()
+    site.accept(a_project(analyses=[LISTED], derived={"old": "age > 50"}, subset="age >= 30"))
     project = site.folder.project_folder(NAME)
     ProjectHistory(project).note_plain_sums()
     secure = {"secureAggregation": {}, "columns": [{"name": "age"}]}
@@ -82,8 +84,8 @@ def test_a_site_refuses_its_jobs_and_projects_and_keeps_their_cohorts_until_they
         return done
 
     before = stored()
-    listed = json.loads(typed("jobs", "-o", "json").stdout)
-    entries = [*listed["jobs"], *listed["projects"]]
+    entries = [*json.loads(typed("jobs", "-o", "json").stdout), *json.loads(typed("jobs", NAME, "-o", "json").stdout)]
+    assert len(entries) == 4
     assert {(entry["verdict"], INSTALL in entry["message"]) for entry in entries} == {("Refused", True)}
     assert INSTALL in typed("approve", "study").stderr
     assert INSTALL in typed("forget", "patients", "age=30", "weight=77.77").stderr

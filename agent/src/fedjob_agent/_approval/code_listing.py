@@ -2,13 +2,11 @@
 
 import difflib
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from itertools import islice
 from typing import Final, TypeAlias
 
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._dialog.screen import Section, literal
-from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.job_scope import JobScope
 
 Files: TypeAlias = Mapping[str, bytes]
@@ -40,12 +38,9 @@ def _last_approved(store: JobStore, analysis: JobScope) -> tuple[str, Files] | N
     records, _ = store.all()
     candidates = []
     for record in records:
-        for approval in filter(None, (*record.approvals, record.expired)):
-            with suppress(RefusedError):
-                approved = store.analysis(record.notice.uid, approval.analysis)
-                if approved and approved.code:
-                    rank = (approved.config.trainer == analysis.config.trainer, approval.at)
-                    candidates.append((rank, record.notice.name, record.notice.uid, approved.code))
+        for approval, approved in store.approved_code(record):
+            rank = (approved.config.trainer == analysis.config.trainer, approval.at)
+            candidates.append((rank, record.notice.name, record.notice.uid, str(approved.code)))
     for _, name, uid, digest in sorted(candidates, reverse=True):
         if (files := store.code(uid, digest)) is not None:
             return name, files

@@ -12,7 +12,7 @@ from fedjob_client._baseline.kept import latest_of
 
 def kept_comparison(folder: AgentFolder, record: JobRecord) -> Comparison | None:
     """Return the comparison of a job, if the site has kept one."""
-    analysis = JobStore(folder).current_analysis(record)  # the job's settings, as the hub has sent them
+    analysis = JobStore(folder).current_analysis(record.notice)  # the job's settings, as the hub has sent them
     claims_files_of_another_job = bool(record.clash)
     if claims_files_of_another_job or analysis is None or not analysis.config.keeps_comparison:
         return None

@@ -8,7 +8,6 @@ A record's ``clash`` is the id of another job that already has the same folder; 
 """
 
 import shutil
-from contextlib import suppress
 from pathlib import Path
 
 from fedjob_agent._approval.assessment import Assessment, assess, final_verdict, subject_of
@@ -23,7 +22,6 @@ from fedjob_agent._state.trust import KeyTrust
 from fedjob_client._policy.mandate import Mandate, state_name
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError
-from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Decision, Verdict
 from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._runtime.process import utc_now
@@ -63,7 +61,7 @@ class Desk:
                 self._mismatched.pop(notice.uid, None)
                 if self.lacks_analysis(notice):
                     self._mismatched[notice.uid] = notice
-            if record.is_open and (stored := self._analysis(notice)):
+            if record.is_open and (stored := self._store.current_analysis(notice)):
                 record = record.model_copy(update={"project": stored.config.project})
             if record != old:
                 self._store.write(record)
@@ -72,14 +70,14 @@ class Desk:
         """Return whether a job's code may be fetched, and has to be."""
         if policy.code != "Ask":
             return False
-        analysis = self._analysis(notice)
+        analysis = self._store.current_analysis(notice)
         if analysis is None or analysis.code is None:
             return False
         return not self._store.has_code(notice.uid, analysis.code)
 
     def receive_code(self, notice: JobNotice, archive: bytes) -> None:
         """Store a job's code; raise `RefusedError` unless its analysis names this archive."""
-        analysis = self._analysis(notice)
+        analysis = self._store.current_analysis(notice)
         if analysis is None or len(archive) > MAX_ARCHIVE_BYTES or digest_of(archive) != analysis.code:
             raise RefusedError("code: the archive is too large, or not the one in the analysis; submit the job again")
         self._store.keep_code(notice.uid, archive)
@@ -119,7 +117,7 @@ class Desk:
     def started(self, notice: JobNotice) -> None:
         """Remember the sites' public keys with which an approved job starts, so that the hub cannot swap them later."""
         with self._store.changing(notice.uid) as record:
-            if record is None or (analysis := self._analysis(notice)) is None:
+            if record is None or (analysis := self._store.current_analysis(notice)) is None:
                 return
             start = FirstStart(keys=notice.keys, subject=subject_of(analysis), state=state_name(analysis.config))
             # The subject is a digest of the settings that a running job cannot change.
@@ -185,7 +183,7 @@ class Desk:
 
     def _keep_own_models(self, ended: JobRecord) -> None:
         """Copy the personal layers and the model that the site has trained alone, which the next run replaces."""
-        analysis = self._analysis(ended.notice)
+        analysis = self._store.current_analysis(ended.notice)
         if analysis is None:
             return
         has_own_models = analysis.config.model.exclude or analysis.config.baseline
@@ -194,12 +192,6 @@ class Desk:
         target = self._store.earlier_state(ended.notice.uid, ended.run)
         for client in (self._folder.state_dir / state_name(analysis.config)).glob("client-*/"):
             shutil.copytree(client, target / client.name, dirs_exist_ok=True)
-
-    def _analysis(self, notice: JobNotice) -> JobScope | None:
-        """Return a job's analysis; ``None`` if it is not stored, or this version cannot read it."""
-        with suppress(RefusedError):
-            return self._store.analysis(notice.uid, notice.analysis)
-        return None
 
     def _updated(self, old: JobRecord | None, notice: JobNotice) -> JobRecord:
         """Return a job's record with a new notice, whose credential is not stored."""

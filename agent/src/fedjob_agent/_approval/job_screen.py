@@ -1,7 +1,6 @@
 """Put together the consent screen of a job. The *prospect* is the verdict that a new approval would give."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 
 from fedjob_agent._approval import standing_review
 from fedjob_agent._approval.assessment import UNLISTED, Assessment, assess
@@ -25,7 +24,7 @@ from fedjob_agent._state.audit import ROW_COUNT
 from fedjob_agent._state.sent_outputs import outputs_of_job
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import ClientError, RefusedError
+from fedjob_client.errors import ClientError
 from fedjob_protocol._federation.analyses import is_analysis
 from fedjob_protocol._federation.jobs import Verdict
 
@@ -60,7 +59,7 @@ class JobScreens:
         sections += section("What has left this site so far", self._sent(record))
         if prospect.mandate and record.is_open and is_analysis(prospect.mandate.config):
             sections[1:1] = self._conditions(policy, prospect.mandate)
-        if analysis := self._store.current_analysis(record):
+        if analysis := self._store.current_analysis(record.notice):
             sections += code_sections(self._store, record, analysis)
         can_reject = record.is_open and record.rejection is None
         standing = standing_review.of_job(self._store, record) if can_reject else None
@@ -115,7 +114,7 @@ class JobScreens:
         yield from self.continuation(record)
 
     def _sent(self, record: JobRecord) -> Iterator[str]:
-        analysis = self._store.current_analysis(record)
+        analysis = self._store.current_analysis(record.notice)
         uids = {record.notice.uid, analysis.config.job_uid} if analysis else {record.notice.uid}
         outputs = outputs_of_job(self._folder.audit_file, uids)
         if set(outputs) - {ROW_COUNT}:  # only a study has more, and that alone would seem to be all
@@ -124,13 +123,13 @@ class JobScreens:
 
     def continuation(self, record: JobRecord) -> Iterator[str]:
         """Yield a line if a job continues another."""
-        analysis = self._store.current_analysis(record)
+        analysis = self._store.current_analysis(record.notice)
         if analysis and analysis.config.job_uid != record.notice.uid:
             yield f"It continues the job {analysis.config.job_uid}."
 
     def description(self, record: JobRecord, policy: SitePolicy, mandate: Mandate | None) -> list[Section]:
         """Return the sections that need no rows, and unpack the job's code."""
-        analysis = self._store.current_analysis(record)
+        analysis = self._store.current_analysis(record.notice)
         if analysis is None:
             return []
         sections = []
@@ -170,13 +169,9 @@ class JobScreens:
             approval = record.approvals[-1] if record.approvals else record.expired
         if approval is None or not record.is_open:
             return []
-        notice = record.notice
-        lines: list[str] = []
-        with suppress(RefusedError):
-            approved = self._store.analysis(notice.uid, approval.analysis)
-            current = self._store.analysis(notice.uid, notice.analysis)
-            if approved and current:
-                lines += changes(approved, current)
+        approved = self._store.readable_analysis(record.notice.uid, approval.analysis)
+        current = self._store.current_analysis(record.notice)
+        lines = list(changes(approved, current)) if approved and current else []
         if prospect.mandate and prospect.mandate.columns != approval.columns:
             before = ", ".join(approval.columns or ["all"])
             after = ", ".join(prospect.mandate.columns or ["all"])

@@ -144,6 +144,11 @@ class JobRecord(Answer):
         """The approval of the job's current analysis, if there is one."""
         return next((approval for approval in self.approvals if approval.analysis == self.notice.analysis), None)
 
+    @property
+    def all_approvals(self) -> tuple[Approval, ...]:
+        """The approvals, and the one that has expired."""
+        return (*self.approvals, self.expired) if self.expired else self.approvals
+
     def with_approval(self, approval: Approval) -> Self:
         """Return the record of an approved job."""
         others = (earlier for earlier in self.approvals if earlier.analysis != approval.analysis)
@@ -229,18 +234,29 @@ class JobStore:
         analysis, stored_digest = _parsed(content)
         return analysis if stored_digest == digest else None
 
-    def current_analysis(self, record: JobRecord) -> JobScope | None:
-        """Return the analysis that the hub has announced last, if it can be read. If not, the verdict says why."""
+    def readable_analysis(self, uid: str, digest: str) -> JobScope | None:
+        """Return a stored analysis if this version can read it. If not, the job's verdict says why."""
         with suppress(RefusedError):
-            return self.analysis(record.notice.uid, record.notice.analysis)
+            return self.analysis(uid, digest)
         return None
+
+    def current_analysis(self, notice: JobNotice) -> JobScope | None:
+        """Return the analysis that the hub has announced, if it can be read."""
+        return self.readable_analysis(notice.uid, notice.analysis)
+
+    def approved_code(self, record: JobRecord) -> Iterator[tuple[Approval, JobScope]]:
+        """Yield a job's approvals of analyses that bring code, each with its analysis."""
+        for approval in record.all_approvals:
+            analysis = self.readable_analysis(record.notice.uid, approval.analysis)
+            if analysis and analysis.code:
+                yield approval, analysis
 
     def keep_analysis(self, record: JobRecord, content: bytes) -> None:
         """Store the current analysis as it was sent, for a later version may read it. Drop unapproved earlier ones."""
         uid = record.notice.uid
         digest = record.notice.analysis
         _store(self._analysis_file(uid, digest), content)
-        approved = [approval.analysis for approval in (*record.approvals, record.expired) if approval]
+        approved = [approval.analysis for approval in record.all_approvals]
         kept = {self._analysis_file(uid, needed) for needed in (digest, *approved, *record.earlier_runs)}
         stored = set(self.folder.job_folder(uid).glob("analysis-*.json"))
         for file in stored - kept:
@@ -262,16 +278,11 @@ class JobStore:
         """Store a job's archive."""
         file = self.folder.job_folder(uid) / JobFile.CODE.value
         replaced = read_content(file)
-        if replaced and digest_of(replaced) in self._approved_code(uid):
+        record = self.read(uid) if replaced else None
+        approved = [analysis.code for _, analysis in self.approved_code(record)] if record else []
+        if replaced and digest_of(replaced) in approved:
             _store(file.with_name(_APPROVED_CODE), replaced)
         _store(file, archive)
-
-    def _approved_code(self, uid: str) -> Iterator[str | None]:
-        record = self.read(uid)
-        for approval in filter(None, (*record.approvals, record.expired) if record else ()):
-            with suppress(RefusedError):
-                if analysis := self.analysis(uid, approval.analysis):
-                    yield analysis.code
 
     def _read_unless_known(self, file: Path) -> JobRecord | None:
         version = file_version(file)

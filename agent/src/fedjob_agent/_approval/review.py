@@ -88,7 +88,7 @@ class Review:
             is_waiting = entry["verdict"] in (Verdict.AWAITING_APPROVAL, Verdict.AWAITING_KEYS)
             if project is None and record.project in projects and not is_waiting:
                 continue
-            analysis = self._store.current_analysis(record)
+            analysis = self._store.current_analysis(record.notice)
             entry |= {"summary": summary_of(analysis) if analysis else "", "at": record.notice.announced_at.isoformat()}
             if record.project:
                 entry |= self._entries.request_fields(record)

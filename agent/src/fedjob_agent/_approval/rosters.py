@@ -5,10 +5,8 @@ job's analysis has the names of its sites and its data.
 """
 
 from collections.abc import Iterator
-from contextlib import suppress
 
 from fedjob_agent._approval.records import JobRecord, JobStore
-from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._privacy.settings import secure_aggregation
@@ -38,7 +36,6 @@ def _started(store: JobStore, record: JobRecord) -> Iterator[tuple[str, JobScope
     """Yield the name and the analysis of each other job that has started at this site."""
     records, _ = store.all()
     for other in records:
-        if other.start and other.notice.uid != record.notice.uid:
-            with suppress(RefusedError):  # this version cannot read it
-                if analysis := store.analysis(other.notice.uid, other.notice.analysis):
-                    yield other.notice.name, analysis
+        has_started = other.start is not None and other.notice.uid != record.notice.uid
+        if has_started and (analysis := store.current_analysis(other.notice)):
+            yield other.notice.name, analysis

@@ -108,7 +108,7 @@ def find(folder: AgentFolder, approval_id: str) -> StandingApproval:
 
 def of_job(store: JobStore, record: JobRecord) -> StandingApproval | None:
     """Return the standing approval that has a job's terms."""
-    analysis = store.current_analysis(record)
+    analysis = store.current_analysis(record.notice)
     return StandingStore(store.folder).matching(analysis, record.notice.uid) if analysis else None
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_agent._offer.changes import in_policy_terms
+from fedjob_agent._policy.manifest import Plan
 from fedjob_agent._state.folder import AgentFolder
 from fedjob_client._files.folders import has_own_code
 from fedjob_client._policy.admission import permitted
@@ -45,11 +46,10 @@ def findings(policy: SitePolicy, mandate: Mandate, state_dir: Path) -> tuple[lis
         return ["The job was not tried, since it runs the site's code. `fedjob-client show` tries it."], None
     prepare_environment(os.environ)  # has to come before NumPy is imported
     from fedjob_agent._checks.member import site_values  # noqa: PLC0415 - imports NumPy
-    from fedjob_agent._checks.spending import Plan  # noqa: PLC0415
 
     # The plan serves to forecast the privacy budget, whose accountant takes only so many trainings.
     rounds = min(max(analysis.rounds, 1), MAX_TRAININGS)
-    plan = Plan.model_validate({"rounds": rounds, "training": analysis.training.model_dump()})
+    plan = Plan(rounds=rounds, training=analysis.training)
     try:
         job_policy = under_mandate(policy, mandate)
         config = permitted(job_policy, mandate.config)  # the job as the site would run it

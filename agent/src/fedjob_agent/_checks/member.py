@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_agent._checks.channels import channel_lines
-from fedjob_agent._checks.spending import Plan, read_plan, spending
+from fedjob_agent._checks.spending import spending
 from fedjob_agent._member.sends import evaluation_refusal, permitted_facts
 from fedjob_agent._member.workload import guard_part
+from fedjob_agent._policy.manifest import Plan, read_plan
 from fedjob_client._files.folders import has_own_code, in_copy, site_workspace, trial_folder
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.job_policy import trains_in_pod

@@ -8,54 +8,13 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from pathlib import Path
 
-from pydantic import Field, ValidationError
-
-from fedjob_client._datasets.parameters import first_error
+from fedjob_agent._policy.manifest import Plan
 from fedjob_client._differential.budget import site_epsilon
 from fedjob_client._differential.errors import BudgetSpentError
 from fedjob_client._differential.ledger import Step, data_ledger
 from fedjob_client._policy.records import RecordDemand
-from fedjob_client.errors import SettingsError
 from fedjob_protocol._privacy import accountant
 from fedjob_protocol._privacy.settings import Differential
-from fedjob_protocol._storage.yaml_files import read_manifest
-from fedjob_protocol.training import GroupTraining, TrainingSettings
-from fedjob_protocol.wire import Answer
-
-
-class _Training(TrainingSettings, extra="ignore"):
-    pass
-
-
-class Plan(Answer):
-    """The fields of a manifest that decide on its steps."""
-
-    rounds: int = Field(ge=1, le=accountant.MAX_TRAININGS)
-    training: _Training | None = None
-
-
-class _Group(Answer):
-    name: str
-    training: GroupTraining | None = None
-
-
-class _Spec(Plan):
-    client_groups: tuple[_Group, ...] = ()
-
-
-class _Manifest(Answer):
-    spec: _Spec
-
-
-def read_plan(manifest: Path, group: str | None = None) -> Plan:
-    """Read the plan of a group from a manifest; raise `SettingsError` if its rounds or training are invalid."""
-    try:
-        spec = _Manifest.model_validate(read_manifest(manifest)).spec
-    except ValidationError as error:
-        raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
-    own = next((each.training for each in spec.client_groups if each.name == group), None)
-    training = (spec.training or _Training()).model_copy(update=own.overrides()) if own else spec.training
-    return Plan(rounds=spec.rounds, training=training)
 
 
 def spending(
@@ -66,7 +25,7 @@ def spending(
     Raises:
         ClientError: The first round would exceed a budget, or the site's ledger cannot be used.
     """
-    training = plan.training or _Training()
+    training = plan.training
     noise = settings.noise_multiplier
     max_epsilon = settings.max_epsilon
     sampling_rate, steps_per_round = accountant.record_steps(examples, training.batch_size, training.epochs)

@@ -17,7 +17,7 @@ from fedjob_client._program.row_guard import RowGuard
 from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol._registry.workloads import installed_part
+from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import ClientConfig
 
@@ -71,4 +71,4 @@ class WorkloadGuard(RowGuard):
 
 def guard_part() -> WorkloadGuard:
     """Return the installed part, or else the defaults."""
-    return installed_part("guard", WorkloadGuard)
+    return part_of_tables("guard", WorkloadGuard)

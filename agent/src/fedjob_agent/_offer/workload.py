@@ -19,7 +19,7 @@ from fedjob_client._policy.offers import is_built_in
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.refusal import lacking_tables
 from fedjob_protocol._federation.catalogue import SiteOffer
-from fedjob_protocol._registry.workloads import installed_part
+from fedjob_protocol._registry.workloads import part_of_tables
 
 _DRAFTING: Final = "draft a policy from its files"
 
@@ -76,7 +76,7 @@ class WorkloadOffer:
 
 def offer_part() -> WorkloadOffer:
     """Return the installed part, or else the defaults."""
-    return installed_part("offer", WorkloadOffer)
+    return part_of_tables("offer", WorkloadOffer)
 
 
 def consent_lines(policy: SitePolicy, state_dir: Path | None = None) -> list[str]:

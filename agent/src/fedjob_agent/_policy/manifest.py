@@ -6,6 +6,7 @@ that reach a client, and builds the configuration that the first client of each 
 
 import logging
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -22,6 +23,7 @@ from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._privacy.accountant import MAX_TRAININGS
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import parameters_for_sites
@@ -109,6 +111,8 @@ class _Group(_Part, extra="allow"):
 
 
 class _Spec(_Part):
+    rounds: Any = None
+    """Only a `Plan` needs it."""
     seed: int = 0
     model: _Model
     data: _Data | None = None
@@ -120,6 +124,13 @@ class _Spec(_Part):
 
 class _Manifest(_Part):
     spec: _Spec
+
+
+class Plan(Answer):
+    """The settings that decide how many steps a client trains, and so what it spends of a privacy budget."""
+
+    rounds: int = Field(ge=1, le=MAX_TRAININGS)
+    training: TrainingSettings
 
 
 class UnlistedError(RefusedError):
@@ -136,13 +147,8 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolic
     Raises:
         SettingsError: The manifest cannot be read.
     """
-    try:
-        spec = _Manifest.model_validate(read_manifest(manifest)).spec
+    with _reading(manifest) as spec:
         configs = [_config(spec, group) for group in spec.client_groups]
-    except ValidationError as error:
-        raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
-    except YamlError as error:
-        raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
     try:
         parameters_for_sites(spec.strategy.name, spec.strategy.parameters)
     except ValidationError as error:
@@ -159,6 +165,24 @@ def decisions(site: SitePolicy, manifest: Path) -> Iterator[tuple[str, SitePolic
             yield group.name, policy, allowed
         except ClientError as error:
             yield group.name, site, error
+
+
+def read_plan(manifest: Path, group_name: str | None) -> Plan:
+    """Return the plan of one group; raise `SettingsError`."""
+    with _reading(manifest) as spec:
+        group = next(group for group in spec.client_groups if group.name == group_name)
+        return Plan(rounds=spec.rounds, training=_training_of(spec, group))
+
+
+@contextmanager
+def _reading(manifest: Path) -> Iterator[_Spec]:
+    """Yield the spec, and blame the manifest for whatever the block finds invalid."""
+    try:
+        yield _Manifest.model_validate(read_manifest(manifest)).spec
+    except ValidationError as error:
+        raise SettingsError(f"{manifest} is not a valid manifest: {first_error(error.errors())}") from None
+    except YamlError as error:
+        raise SettingsError(f"{manifest} is not a valid manifest: {error}") from None
 
 
 def _check_listed(policy: SitePolicy, wanted: ClientConfig, allowed: ClientConfig) -> None:

@@ -16,7 +16,7 @@ from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.refusal import lacking_tables
 from fedjob_protocol._federation.projects import Project
-from fedjob_protocol._registry.workloads import installed_part
+from fedjob_protocol._registry.workloads import part_of_tables
 
 
 class WorkloadCohorts:
@@ -54,4 +54,4 @@ class WorkloadCohorts:
 
 def cohorts_part() -> WorkloadCohorts:
     """Return the installed part, or else the defaults."""
-    return installed_part("cohorts", WorkloadCohorts)
+    return part_of_tables("cohorts", WorkloadCohorts)

@@ -120,11 +120,6 @@ def all_parts(name: PartName, base: type[Part]) -> list[Part]:
     return [part for part in parts if part is not None]
 
 
-def installed_part(name: PartName, base: type[Part]) -> Part:
-    """Import a part that only one workload has. If that is not installed, return the defaults of ``base``."""
-    return next(iter(all_parts(name, base)), base())
-
-
 def modules_of_job(names: Iterable[PartName], algorithm: str) -> list[str]:
     """Return the modules of a workload's algorithm and of some of its parts, so that they can be imported early."""
     if algorithm not in WORKLOAD_OF_ALGORITHM:

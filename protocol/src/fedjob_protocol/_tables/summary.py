@@ -107,8 +107,9 @@ class ColumnSummary(Answer):
     """Numbers in `total` and `squares`; 0 if there are too few to tell."""
     total: Fixed = 0
     squares: Fixed = 0
-    is_masked: bool = False
-    """True if so few numbers differ from the usual one that they were counted as that one."""
+    hides_values: bool = Field(default=False, alias="isMasked")
+    """True if the sums lack the values of a few patients. In a nearly constant column, these were counted as the usual
+    number; of a column that few patients have, nothing was counted."""
     levels: Annotated[tuple[Level, ...], Field(max_length=MAX_LEVELS)] = ()
     """The values that enough rows have; of numbers only if all are 0 or 1."""
     has_rare: bool = False

@@ -112,7 +112,7 @@ def test_the_survey_withholds_what_few_patients_have(tmp_path):
     member = Member(tmp_path, columns, entry=GROUP, statistics={"allowSmallGroups": True})
     diet, dose, _ = member.join(study("pulse ~ diet + dose")).trainer.summary(Question()).columns
     assert [level.key for level in diet.levels] == ["normal"]
-    assert (dose.is_masked, dose.total) == (True, 0)
+    assert (dose.hides_values, dose.total) == (True, 0)
 
 
 def test_names_are_no_category_even_if_the_policy_names_no_patient(tmp_path):

@@ -1,11 +1,12 @@
-"""A site's rules for studies, as far as they need no rows, and the description of a study for the site's people.
+"""The part ``policy`` of studies: a site's rules as far as they need no rows, and the words for the site's people.
 
 A formula can single out a patient, so a site accepts one only if its policy lists Study. It never parses a formula's
 text: it takes the syntax tree that the coordinator's program has built. Sites, the hub and the coordinator's forecast
-load this part; it reads no file.
+of refusals load this part; it reads no file. `WorkloadPolicy` says what each method is asked for.
 
-A site publishes its terms and consents in its offer, from which the coordinator foresees its objections. The rules
-apply to each model of a study's plan.
+The rules apply to each *fit*, which is one regression, given as a `Selection`. Every model of a plan has one, and a
+model with propensity weights has a second for its treatment. A site's *terms* are the facts of its policy, not the
+terms of a formula. If a study cannot be read, `objections` says why, and the other methods have nothing to add.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -27,15 +28,15 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._studies.consent import rules, wording
 from fedjob_workloads._studies.consent.facts import facts_of_models
-from fedjob_workloads._studies.consent.fits import fits_of
+from fedjob_workloads._studies.consent.fits import fits_of_plan
 from fedjob_workloads._studies.consent.outputs import OUTPUTS
+from fedjob_workloads._studies.consent.risks import risks_of
 from fedjob_workloads._studies.schemas.families import COX
-from fedjob_workloads._studies.schemas.inputs import InputKind, study_inputs
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.selection import Selection
-from fedjob_workloads._tables.formula.tree import SITE
 
 _EXPRESSIONS: Final = ("formula", "subset", "propensity")
+"""The parameters that a manifest has as texts, and a site gets as syntax trees."""
 
 
 class StudyPolicy(WorkloadPolicy):
@@ -60,7 +61,7 @@ class StudyPolicy(WorkloadPolicy):
             yield Objection("trainers: a study has the model none, and no trainer; correct the job")
         if job.privacy and job.privacy.differential:
             yield Objection("privacy: the sums of a study are exact; remove privacy.differential from the job")
-        for name, fit in _fits(study):
+        for name, fit in fits_of_plan(study):
             if model := _stated_model(fit):
                 yield from _in_model(name, rules.model_objections(terms.trainers, model))
 
@@ -70,7 +71,7 @@ class StudyPolicy(WorkloadPolicy):
         data = terms.data.get(job.data.name)
         if study is None or data is None or terms.consents is None:
             return
-        for name, fit in _fits(study):
+        for name, fit in fits_of_plan(study):
             if model := _model_by_outcome(fit, data):
                 yield from _in_model(name, rules.model_objections(terms.trainers, model))
             yield from _in_model(name, map(Objection, _lacking_consents(fit, terms.consents)))
@@ -81,6 +82,7 @@ class StudyPolicy(WorkloadPolicy):
         if study is None:
             return ColumnUse(frozenset(), takes_all=False)
         selections = study.selections(offered).values()
+        # A grouping column, such as the id in cluster(id), gives no values, but has to be offered too.
         keys = frozenset(key for selection in selections for key in selection.read | selection.grouping)
         # The dot in "ill ~ ." stands for all other columns.
         return ColumnUse(keys, takes_all=any(model.has_dot for model in study.plan.values()))
@@ -101,16 +103,15 @@ class StudyPolicy(WorkloadPolicy):
     @override
     def sent(self, job: ClientConfig, consents: Consents) -> Iterator[str]:
         if study := _valid_study(job):
-            models = facts_of_models(study, consents, is_screened=is_screened(job.project, job.privacy))
-            yield from dict.fromkeys(line for model in models.values() for line in OUTPUTS.lines(model))
+            is_judged_by_all_sites = is_screened(job.project, job.privacy)
+            models = facts_of_models(study, consents, is_screened=is_judged_by_all_sites)
+            lines = [line for model in models.values() for line in OUTPUTS.lines(model)]
+            yield from dict.fromkeys(lines)  # most models send the same kinds of sums
 
     @override
     def risks(self, job: ClientConfig) -> Iterator[str]:
         if study := _valid_study(job):
-            is_masked = secure_aggregation(job.privacy) is not None
-            yield from dict.fromkeys(line for _, fit in _fits(study) for line in _risks(fit, is_masked=is_masked))
-            if not is_masked:
-                yield from _revealed_counts(study)
+            yield from risks_of(study, is_masked=secure_aggregation(job.privacy) is not None)
 
     @override
     def readable_parameters(self, job: ClientConfig) -> dict[str, str]:
@@ -166,46 +167,18 @@ def _has_text(parameters: Mapping[str, Any]) -> bool:
     return any(isinstance(entry.get(name), str) for entry in settings for name in (*_EXPRESSIONS, "expression"))
 
 
-def _fits(study: StudyParameters) -> list[tuple[str, Selection]]:
-    """Return each regression of a plan, with the name of its model."""
-    return [(name, fit) for name, model in study.selections().items() for fit in fits_of(model)]
-
-
 def _in_model(name: str, objections: Iterable[Objection]) -> Iterator[Objection]:
+    """Add the name of a plan's further model to each objection."""
     return (replace(objection, message=rules.refused_in(name, objection.message)) for objection in objections)
 
 
 def _lacking_consents(fit: Selection, consents: Consents) -> Iterator[str]:
-    if fit.formula.time:
+    """Yield a refusal for each ``statistics.allow…`` that a fit needs, and the site's policy lacks."""
+    is_survival_model = fit.formula.time is not None
+    if is_survival_model:
         yield from rules.event_time_refusals(fit.parameters, consents)
     if not consents.site_estimates:
         yield from rules.site_estimate_refusals(fit)
-
-
-def _risks(fit: Selection, *, is_masked: bool) -> Iterator[str]:
-    study = fit.parameters
-    formula = fit.formula
-    if is_masked and (formula.has_site_term or formula.has_random_intercept):
-        yield f"With {SITE} in the formula, the totals can show this site's own sums of outcome and columns."
-    elif is_masked and any(node.is_constant(SITE) for node in study.formula.walk()):
-        yield (
-            f"Adjusting for {SITE} shows how widely the sites' means are spread. Of only three sites, one may work "
-            "out the others' means of outcome and columns, unless a project pools a logistic model."
-        )
-    if is_masked and (setting := rules.omitting_sites(study)):
-        yield f"With {setting}, the totals with and without a site show its own sums, despite the masks."
-    if is_masked and study.site_estimates:
-        yield f"If the policy allows estimates by site, this site's effect of {study.by} shows despite the masks."
-    if any(study_input.kind is InputKind.SUBSET_COLUMN for study_input in study_inputs(fit)):
-        yield "The check of the subset's columns also describes the patients whom the subset excludes."
-
-
-def _revealed_counts(study: StudyParameters) -> Iterator[str]:
-    """Name the counts that leave without masks."""
-    lead = "The coordinator learns this site's exact number of complete rows"
-    if study.models:
-        yield f"{lead} for each model, and how many rows any of them uses. That can show how the models overlap."
-    yield from dict.fromkeys(f"{lead} with {model.subset.text}." for model in study.plan.values() if model.subset)
 
 
 def _valid_study(job: ClientConfig) -> StudyParameters | None:

@@ -67,6 +67,11 @@ class Offer(Message):
         return frozenset(key for key, terms in self.offered.items() if terms.kind is Kind.CATEGORY)
 
     @property
+    def header_names(self) -> frozenset[str]:
+        """Those of the `columns` that help to find the file's header. A number is a column's position."""
+        return frozenset(key for key in self.columns if not key.isdecimal())
+
+    @property
     def released(self) -> frozenset[str | int]:
         """Keys or positions of the columns that may be used even if they look like identifiers, dates or free text."""
         places = () if self.label_place is None else (self.label_place,)

@@ -21,7 +21,7 @@ from fedjob_client._training.personal import Store, given_layers
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer
-from fedjob_protocol._registry.workloads import installed_part
+from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol.config import ClientConfig, Role
 
 
@@ -50,7 +50,7 @@ class JobLoader(TrainerLoader):
         """Create the trainer, and check the rows that it has read."""
         trainer = super()._make(config, context, make_for)
         if offer_of(config.data) is not None:  # other jobs start faster without the part
-            guard = installed_part("guard", RowGuard)
+            guard = part_of_tables("guard", RowGuard)
             settings = self._settings
             guard.guard_rows(settings.site, config, context, trainer, settings.state_dir, pending=self._pending)
         if table_of(trainer) is not None:

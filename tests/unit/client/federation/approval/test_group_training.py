@@ -1,8 +1,7 @@
 """What a site sees, checks and approves of a job whose groups train differently."""
 
-from fedjob_agent._checks.spending import read_plan
 from fedjob_agent._member.auditor import asked_subject
-from fedjob_agent._policy.manifest import decisions
+from fedjob_agent._policy.manifest import decisions, read_plan
 from tests.support.runs import manifest, write_manifest
 from tests.unit.client.federation.approval.hospital import SECURE, an_analysis, demand
 

@@ -182,7 +182,7 @@ def _inputs(state: FlagState) -> list[StudyInput]:
 
 def _compared_in_all_rows(totals: SiteSummary) -> set[str]:
     """Return the keys of the columns in which the sites of a project have compared their exact figures already."""
-    return {column.key for column in totals.columns if may_compare(totals) and not column.is_masked}
+    return {column.key for column in totals.columns if may_compare(totals) and not column.hides_values}
 
 
 def _far_columns(survey: TableSurvey) -> set[str]:

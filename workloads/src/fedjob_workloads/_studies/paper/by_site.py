@@ -56,7 +56,7 @@ def _can_stand_alone(variable: Variable, column: BySite) -> bool:
     if any(row.overall.count is None for row in variable.levels):
         return False  # the events, or a variable that is computed from it, could give its hidden levels
     # If a site has withheld all its figures, even the count of missing values is unknown.
-    return not any(summary.is_masked and summary.has_unknown for summary in column.values())
+    return not any(summary.hides_values and summary.has_unknown for summary in column.values())
 
 
 def _sites_with_revealing_mean(column: BySite, min_count: int) -> set[str]:

@@ -95,7 +95,7 @@ class SiteStudy:
             return {}
         site = self._site
         wanted = Wanted(
-            expected=frozenset(key for key in self._offer.columns if not key.isdecimal()),
+            expected=self._offer.header_names,
             only=frozenset(keys),
             categorical=frozenset(factors & keys),
             numeric=column_keys(site.settings.numeric) - factors,

@@ -72,9 +72,9 @@ def _column(column: ColumnSummary, summary: SiteSummary) -> str:
         mean, squares = centred(column.counted, column.total, column.squares)
         deviation = math.sqrt(squares / max(column.counted - 1, 1))
         facts.append(f"mean {mean:.4g} and standard deviation {deviation:.4g} of {column.counted} numbers")
-        if column.is_masked:
+        if column.hides_values:
             facts.append("which count rare values as the usual one")
-    if column.has_rare or column.is_masked:
+    if column.has_rare or column.hides_values:
         facts.append(f"that some values are withheld (fewer than {summary.min_cell} rows)")
     if column.leak in (Leak.REPEATS, Leak.SEPARATES):
         facts.append("that it gives the label away")

@@ -107,7 +107,7 @@ class SourceTable:
     def _wanted(self, keys: frozenset[str] | None) -> Wanted:
         settings = self.settings
         wanted = Wanted(
-            expected=frozenset(key for key in self.offer.columns if not key.isdecimal()),
+            expected=self.offer.header_names,
             ignored=column_keys(settings.ignore),
             only=keys,
             categorical=column_keys(settings.categorical),

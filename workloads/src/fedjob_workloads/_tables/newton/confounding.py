@@ -110,7 +110,7 @@ def _site_sums(site: SiteSummary, preparation: Preparation) -> Floats | None:
 def _column_sums(part: ColumnSummary, feature: Feature, rows: int) -> list[float]:
     """Return a site's sum of each input that a column gives, or NaN if its summary hides rare values."""
     if feature.levels is None:
-        if part.is_masked:
+        if part.hides_values:
             return [np.nan]
         mean, _ = spread([part])
         return [part.counted * (mean - feature.mean) / feature.scale]

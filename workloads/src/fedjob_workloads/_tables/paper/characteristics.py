@@ -4,9 +4,9 @@ The figures come from the survey. Counts below ``min_count`` are hidden, also a 
 equal values. Totals are true, so further cells are hidden as a cover. A site may also have withheld a count; the totals
 of that column are then *partial*, and add only the cells that are shown.
 
-A *level* is one value of a column with categories, or with yes and no. A site's summary ``has_rare`` or ``is_masked``
-if it withholds figures of few rows, and ``counted`` is the number of values in its mean. A `BySite` has the summaries
-of one column by the name of the site.
+A *level* is one value of a column with categories, or with yes and no. A site's summary ``has_rare`` or
+``hides_values`` if it withholds figures of few rows, and ``counted`` is the number of values in its mean.
+A `BySite` has the summaries of one column by the name of the site.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -93,7 +93,7 @@ def _rare_outcomes(sites: Sequence[SurveyedSite]) -> set[str]:
 
 
 def _has_small_level(summary: ColumnSummary, min_count: int) -> bool:
-    has_withheld_one = summary.has_rare or summary.is_masked
+    has_withheld_one = summary.has_rare or summary.hides_values
     return has_withheld_one or any(level.rows < min_count for level in summary.levels)
 
 
@@ -151,7 +151,7 @@ def _exact_counts(column: BySite, keys: Sequence[str], sizes: Mapping[str, int])
 def _sent_counts(summary: ColumnSummary, keys: Sequence[str], size: int) -> list[int | None]:
     """Return one site's rows by value, then its missing values; ``None`` for a count that it may have withheld."""
     sent = {level.key: level.rows for level in summary.levels if level.key in keys}
-    has_withheld = summary.has_rare or summary.is_masked
+    has_withheld = summary.has_rare or summary.hides_values
     covers_all_rows = sum(sent.values()) + summary.missing == size
     if covers_all_rows and not has_withheld:
         return [*(sent.get(key, 0) for key in keys), summary.missing]
@@ -207,7 +207,7 @@ def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row
     those of all other sites would reveal it, so one more site is hidden. Without such a cover, the overall mean leaves
     the sensitive sites out, unless they have enough rows together.
     """
-    sent = {site: summary for site, summary in column.items() if summary.counted and not summary.is_masked}
+    sent = {site: summary for site, summary in column.items() if summary.counted and not summary.hides_values}
     sensitive = set()
     possible_covers = {}
     for site, summary in sent.items():
@@ -234,7 +234,7 @@ def _means(column: BySite, min_count: int, hidden_sites: Collection[str]) -> Row
         if site not in hidden:
             cells[site] = _mean_cell([summary], decimals, is_partial=False)
     left_out = [summary for site, summary in column.items() if site not in included]
-    is_partial = any(summary.counted or summary.is_masked for summary in left_out)
+    is_partial = any(summary.counted or summary.hides_values for summary in left_out)
     overall = _mean_cell(list(included.values()), decimals, is_partial=is_partial)
     return Row(name="mean (SD)", sites=cells, overall=overall, decimals=decimals)
 

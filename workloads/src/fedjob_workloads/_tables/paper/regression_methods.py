@@ -130,7 +130,7 @@ def _is_site_level(results: JobResults, column: BySite) -> bool:
 
 
 def _is_constant(summary: ColumnSummary) -> bool:
-    has_withheld_values = summary.has_rare or summary.is_masked
+    has_withheld_values = summary.has_rare or summary.hides_values
     if has_withheld_values or len(summary.levels) > 1:
         return False
     mean, deviation = spread([summary])

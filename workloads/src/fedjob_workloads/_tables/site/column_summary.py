@@ -61,7 +61,7 @@ def withheld_summary(column: Column) -> ColumnSummary:
         key=column.key,
         name=column.name[:MAX_KEY],
         kind=column.kind,
-        is_masked=column.kind is Kind.NUMBER,
+        hides_values=column.kind is Kind.NUMBER,
         has_rare=True,
         has_unknown=True,
     )
@@ -101,14 +101,14 @@ def _level_fields(
 def _moment_fields(key: str, values: Array, min_cell: int, patients: Array | None) -> dict[str, object]:
     """Return count and sums, unless they would tell the few values that differ from all the others."""
     if patient_total(len(values), patients) < min_cell:
-        return {"is_masked": len(values) > 0}
+        return {"hides_values": len(values) > 0}
     # If fewer than min_cell rows differ from the usual value, it has the majority among any 2 * min_cell rows.
     sample = values[: 2 * min_cell] if patients is None else values
     usual = float(usual_value(sample, patients))
     if count_patients(sample == usual, patients) >= min_cell:
         differing = count_patients(values != usual, patients)
     elif len(np.unique(sample)) <= 2:  # two small groups
-        return {"is_masked": True}
+        return {"hides_values": True}
     else:
         differing = min_cell  # no value is common, so no patient stands out, and the true sums may leave
 
@@ -129,4 +129,4 @@ def _moment_fields(key: str, values: Array, min_cell: int, patients: Array | Non
     # The sums are sent in fixed point, in which so small a variance would keep too few digits.
     if has_true_sums and squared_deviations < 1e-30 * len(values):
         raise ColumnError(f"column {key!r} has numbers that differ by less than 1e-15; use a smaller unit")
-    return {"counted": len(values), "total": total, "squares": squares, "is_masked": 0 < differing < min_cell}
+    return {"counted": len(values), "total": total, "squares": squares, "hides_values": 0 < differing < min_cell}

@@ -94,7 +94,7 @@ def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -
     # `places` yields the label, the outcome, the time and the inputs, each with the prefix of its names.
     for (prefix, declared), (_, summarised) in zip(places(blank), places(summary), strict=True):
         entries = {name: getattr(summarised, name) for name in SUMS}
-        entries["is_masked"] = int(summarised.is_masked)
+        entries["hides_values"] = int(summarised.hides_values)
         if site.sends_true_sums:
             entries |= _true_level_figures(declared, summarised)
             figures |= {prefix + name: value for name, value in entries.items()}
@@ -192,7 +192,7 @@ def _true_level_figures(declared: ColumnSummary, summarised: ColumnSummary) -> d
     """
     is_withheld = summarised.has_unknown  # a true summary names all its values
     if is_withheld:
-        return {"is_masked": 1}
+        return {"hides_values": 1}
     declared_levels = [level.key for level in declared.levels]
     figures = Counter[str]()
     for level in summarised.levels if declared.kind is Kind.CATEGORY else ():

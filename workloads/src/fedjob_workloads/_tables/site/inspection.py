@@ -173,13 +173,8 @@ def _coding(summary: ColumnSummary, counts: dict[int, int], min_cell: int) -> tu
 
     ``counts`` has the number of patients with each code, and ``min_cell`` is the site's limit.
     """
-    if summary.is_masked:
-        # Nearly all rows have one number, which the summary sends as the mean. The result must follow from that alone,
-        # or it would tell of the few others. A column that is nearly always 2 is probably coded as 1 and 2.
-        if summary.counted < ENOUGH_ROWS:
-            return None
-        usual_number, _deviation = spread([summary])
-        return (1, 2) if usual_number == 2 else None
+    if summary.hides_values:
+        return _coding_of_nearly_constant(summary)
     low = min(counts, default=0)
     high = max(counts, default=0)
     has_three_signs = low < 0 and 0 in counts  # -1, 0 and 1 are not the two codes of the coding (-1, 1)
@@ -196,3 +191,11 @@ def _coding(summary: ColumnSummary, counts: dict[int, int], min_cell: int) -> tu
     if counts[distinctive_code] >= _EVIDENT_PATIENTS and has_enough_patients:
         return low, high
     return None
+
+
+def _coding_of_nearly_constant(summary: ColumnSummary) -> tuple[int, int] | None:
+    """Guess from the usual number alone, which the summary sends as the mean. More would tell of the few others."""
+    if summary.counted < ENOUGH_ROWS:
+        return None
+    usual_number, _deviation = spread([summary])
+    return (1, 2) if usual_number == 2 else None  # a column that is nearly always 2 is probably coded as 1 and 2

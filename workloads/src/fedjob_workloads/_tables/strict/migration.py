@@ -3,7 +3,6 @@
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, suppress
-from typing import Final
 
 from fedjob_agent._approval.records import JobRecord, JobStore
 from fedjob_agent._member.task_history import task_file
@@ -12,10 +11,8 @@ from fedjob_client._policy.cohort_state import read_state
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol.declaration import STUDY
 from fedjob_workloads._tables.strict import studies
-
-_STUDY: Final = "Study"
-"""The name of their algorithm in those releases."""
 
 
 def enter_earlier_studies(folder: AgentFolder) -> None:
@@ -45,7 +42,7 @@ def _studies_of(store: JobStore, record: JobRecord) -> Iterator[studies.PastStud
             continue
         with suppress(RefusedError, SettingsError):  # a file is damaged
             config = analysis.config if (analysis := store.analysis(uid, digest)) else None
-            if config is None or config.site_algorithm.name != _STUDY or is_screened(config.project, config.privacy):
+            if config is None or config.site_algorithm.name != STUDY or is_screened(config.project, config.privacy):
                 continue
             cohort = read_state(store.folder.project_folder(config.project)) if config.project else None
             declared = (config.privacy.columns if config.privacy else None) or ()

@@ -98,9 +98,8 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
     from fedjob_workloads._tables.reading.recoding import recoded  # noqa: PLC0415
     from fedjob_workloads._tables.reading.roles import patient_keys, place_of, repeated_id  # noqa: PLC0415
 
-    header_names = frozenset(key for key in offer.columns if not key.isdecimal())  # a number is a column's position
     # Ask for no column yet, so that one which cannot be read is no error.
-    wanted = Wanted(expected=header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
+    wanted = Wanted(expected=offer.header_names, only=frozenset(), allows_short_rows=data.name != TABLE)
     wanted = wanted.within_terms(offer).with_roles(group)
     patients = None
     with naming(str(data.path)):  # puts the path before the message of an error

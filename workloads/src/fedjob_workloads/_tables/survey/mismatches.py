@@ -367,10 +367,10 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
     missing = sum(part.missing for part in column.values())
     rows = sum(site.summary.rows for site in sites)
     fills_missing = design.outcome is not Outcome.NONE and not sites[0].summary.keeps_gaps
-    masked = _sites_where(column, lambda part: part.is_masked and part.counted + part.missing >= ENOUGH_ROWS)
-    if masked and fills_missing and rules.has_many_gaps(missing, rows):
+    hiding = _sites_where(column, lambda part: part.hides_values and part.counted + part.missing >= ENOUGH_ROWS)
+    if hiding and fills_missing and rules.has_many_gaps(missing, rows):
         problem = f"column {name} has numbers that are too rare to be told"
-        yield f"{masked}: {problem}; the mean that fills missing values lacks them"
+        yield f"{hiding}: {problem}; the mean that fills missing values lacks them"
     if rare := _sites_where(column, lambda part: part.kind is Kind.CATEGORY and part.has_unknown):
         if design.has_formula:
             yield f"{rare}: column {name} has values that are too rare to be named"

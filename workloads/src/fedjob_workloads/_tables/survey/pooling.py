@@ -182,7 +182,7 @@ def _feature(column: BySite, design: Design) -> Feature:
         share = counts[indicated_level] / counts.total()
         return feature.model_copy(update={"mean": share, "scale": math.sqrt(share * (1 - share))})
     mean, scale = spread(parts)
-    is_constant = scale == 0 and not any(part.is_masked for part in parts)  # a masked part hides a few other numbers
+    is_constant = scale == 0 and not any(part.hides_values for part in parts)
     if is_constant and design.outcome is not Outcome.NONE:
         return Feature(key=key, levels=())  # which gives no input
     if scale == 0:  # values are divided by the scale

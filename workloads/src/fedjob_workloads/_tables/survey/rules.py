@@ -189,7 +189,7 @@ def _number_flags(part: ColumnSummary, total: PooledColumn) -> Iterator[str]:
     if deviation:
         yield "varies"
         return
-    has_one_number = part.counted >= MIN_CELL and not part.is_masked  # a masked part hides a few other numbers
+    has_one_number = part.counted >= MIN_CELL and not part.hides_values
     if has_one_number and total.deviation and not has_sign(part, Sign.TIME):
         # By Cantelli's inequality, at most 1 / (1 + z²) of all rows have this number.
         z = min(abs(mean - total.mean) / total.deviation, LARGEST)

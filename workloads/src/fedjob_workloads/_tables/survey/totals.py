@@ -32,7 +32,7 @@ COUNTS: Final = ("rows", "held_out", "without_label", "incomplete")
 UNREADABLE: Final = "unreadable"
 """A further count, for images and texts."""
 SUMS: Final = ("missing", "counted", "total", "squares")
-FLAGS: Final = ("is_masked", "unlisted", "unlisted_rare", *Leak)
+FLAGS: Final = ("hides_values", "unlisted", "unlisted_rare", *Leak)
 """Entries that count sites: those that hide rare numbers; those with a common, or a rare, value besides the declared
 ones; and those at each degree to which the column gives the label away (`Leak`)."""
 _SAMPLE_COUNTS: Final = ("rows", "outside_subset", "incomplete", "withdrawn")
@@ -141,7 +141,7 @@ def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> Colu
     has_others = bool(totals[f"{place}unlisted_rare"])
     if is_blinded(totals[f"{place}counted"]):  # any declared level may occur
         levels = blank.levels if blank.kind is Kind.CATEGORY else ()
-        unknown = {"is_masked": True, "levels": levels, "has_rare": has_others, "has_unknown": has_others}
+        unknown = {"hides_values": True, "levels": levels, "has_rare": has_others, "has_unknown": has_others}
         return blank.model_copy(update=unknown)
     rows = {level.key: _clamped_count(totals[f"{place}rows/{level.key}"]) for level in blank.levels}
     rare = [key for key in rows if totals[f"{place}rare/{key}"]]
@@ -152,14 +152,14 @@ def _column(blank: ColumnSummary, place: str, totals: Mapping[str, int]) -> Colu
     leaks = {leak for leak in Leak if totals[place + leak]}
     if len(leaks) > 1:  # the sites disagree, so take the middle degree, which only warns
         leaks = {Leak.SEPARATES}
-    is_masked = bool(totals[f"{place}is_masked"])
-    is_withheld = is_masked and blank.kind is Kind.CATEGORY  # by all sites of a project; any level may then occur
+    hides_values = bool(totals[f"{place}hides_values"])
+    is_withheld = hides_values and blank.kind is Kind.CATEGORY  # by all sites of a project; any level may then occur
     fields = {
         "missing": _clamped_count(totals[f"{place}missing"]),
         "counted": counted,
         "total": totals[f"{place}total"],
         "squares": totals[f"{place}squares"],
-        "is_masked": is_masked,
+        "hides_values": hides_values,
         "levels": tuple(
             level.model_copy(update={"rows": rows[level.key]})
             for level in blank.levels
