@@ -2,8 +2,8 @@
 
 A server chooses models, data sets and trainers by name; the files and classes behind these names come from the site.
 `policy` has the schema of ``site.yaml``, and `admission` holds a job to it. In a federation, `job_policy` narrows the
-policy to a job's mandate. `placement` decides whether a job trains in a pod. No row is read here: the rules on rows are
-in `_tables`.
+policy to a job's mandate. No row is read here: the rules on rows are in the workload of tables, and without it
+`job_data` refuses every job that they would guard.
 
 An *entry* is one item of ``data`` in the policy: a path, and the parameters that the site fixes, its ``model_extra``.
 Its *reader*, or format, is the built-in data set for it, such as ``table``. A policy may list in an entry's

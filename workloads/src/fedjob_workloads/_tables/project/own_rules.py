@@ -79,7 +79,7 @@ class OwnRules:
     def table(self) -> TableTrainer:
         """The job's table, which is closed until `open`."""
         table = self._loaded.table
-        if table is None:
+        if not isinstance(table, TableTrainer):
             raise RefusedError("project: its analyses need a table; offer the file as one in the site's policy")
         return table
 

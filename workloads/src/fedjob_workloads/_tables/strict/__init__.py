@@ -8,6 +8,6 @@ They answer two attacks by a server that chooses its jobs:
   with the tests of `pooled`, where sites do not count together, and `studies` is its ledger.
 - *Isolation*: a weighted sum of columns is zero in all but a few rows. `examples` refuses it.
 
-A row is recognised by its *token*, a hash of some of its columns under the site's secret key. This folder may import
-the data sets and the site's table. Start with `history`.
+A row is recognised by its *token*, a hash of some of its columns under the site's secret key. Start with
+`site_rules`, which applies all this to a job, and `history`.
 """

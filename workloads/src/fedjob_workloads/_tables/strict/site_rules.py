@@ -1,7 +1,7 @@
 """Hold a loaded job to the rules of a site that reach across jobs and data sets.
 
 The sums of two jobs whose rows differ by one patient show that patient. So a site keeps a history,
-and refuses a set of rows that is nearly equal to an earlier one. The client calls `guard_rows` whenever it has
+and refuses a set of rows that is nearly equal to an earlier one. The client asks the part ``guard`` whenever it has
 created a job's trainer. A *trial* compares with the history, but adds nothing.
 """
 
