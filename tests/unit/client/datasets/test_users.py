@@ -16,7 +16,7 @@ from fedjob_client.errors import ClientError
 from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol._tables.summary import Question
 from fedjob_protocol.config import DataConfig, PartitionConfig
-from fedjob_workloads._tables.reading.held_out_users import held_out_of_each
+from fedjob_workloads._tables.reading.held_out import held_out_of_each
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.statistics import summarise

@@ -28,7 +28,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._tables.csv.parameters import CsvParameters
-from fedjob_workloads._tables.reading.held_out_users import check_not_member, held_out_of_each
+from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each
 from fedjob_workloads._tables.reading.reader import naming
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ from fedjob_protocol._tables.summary import Design, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.reading.held_out_users import check_not_member
+from fedjob_workloads._tables.reading.held_out import check_not_member
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Table
 from fedjob_workloads._tables.site.cells import gaps

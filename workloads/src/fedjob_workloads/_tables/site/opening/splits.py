@@ -22,7 +22,7 @@ from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
 from fedjob_workloads._tables.csv.table import SPLIT_SEED
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.reading.held_out_users import held_out_of_each
+from fedjob_workloads._tables.reading.held_out import held_out_of_each
 from fedjob_workloads._tables.site.opening.labels import coded
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
