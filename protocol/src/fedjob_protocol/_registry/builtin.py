@@ -208,6 +208,24 @@ class TextClassifierParameters(TextModelParameters):
     is true."""
 
 
+class BasicFormat(Message):
+    """The overrides of the reader's guesses that the data set ``csv`` has too."""
+
+    header: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """The line with the column names, counted from 1, or 0 if there is none. By default, it is the line with words
+    above numbers, or with names that the job uses; up to 49 shorter lines above it are skipped."""
+    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
+    """By default, the comma, semicolon, tab or vertical bar that gives the most regular rows."""
+    decimal: Literal[".", ","] | None = None
+    """The decimal mark. By default, each column shows its own, or follows the others."""
+    encoding: Annotated[str, Field(max_length=40)] | None = None
+    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
+    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
+    """The sheet of a workbook. By default, it is the only visible one with content."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
+
+
 Column: TypeAlias = Annotated[
     Annotated[int, Field(ge=0, strict=True)] | str | None, either("the name of a column, or its number from 0,")
 ]
@@ -221,7 +239,7 @@ Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
 """Height or width of an image in pixels, or its number of channels."""
 
 
-class CsvParameters(Message):
+class CsvParameters(BasicFormat):
     """``data.parameters`` of ``csv``."""
 
     label: Column = None
@@ -235,54 +253,29 @@ class CsvParameters(Message):
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
-    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
-    """States that no patient has several rows, although some column repeats like an id."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
     """A file with the held-out examples. By default, a fifth of the rows is held out."""
-    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
-    """The character between cells. By default, it is detected."""
-    header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Line with the names of the columns, from 1; 0 if there is none."""
-    decimal: Literal[".", ","] | None = None
-    """The decimal mark. By default, it is detected."""
-    encoding: Annotated[str, Field(max_length=40)] | None = None
-    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
-    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
-    """The sheet of a workbook. By default, it is the only visible one with content."""
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None
     """Height, width and channels, if each line is an image."""
 
 
-class FileFormat(Message):
-    """Overrides of the reader's guesses."""
+class FileFormat(BasicFormat):
+    """All overrides of the reader's guesses."""
 
     columns: Cells | None = None
     """Names of all columns, for a file without a header. Together with ``header``, they replace the file's names."""
-    header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """The line with the column names, counted from 1, or 0 if there is none. By default, it is the line with words
-    above numbers, or with names that the job uses; up to 49 shorter lines above it are skipped."""
     subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Number of non-empty rows to skip below the header, such as units."""
     footer: Annotated[int, Field(ge=0, le=1000)] | None = None
     """Number of non-empty rows to skip at the end, such as totals."""
-    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
-    """By default, the comma, semicolon, tab or vertical bar that gives the most regular rows."""
-    decimal: Literal[".", ","] | None = None
-    """The decimal mark. By default, each column shows its own, or follows the others."""
-    encoding: Annotated[str, Field(max_length=40)] | None = None
-    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
-    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
-    """The sheet of a workbook. By default, it is the only visible one with content."""
     missing_values: Cells | None = None
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
-    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
-    """States that no patient has several rows, although some column repeats like an id."""
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""

@@ -253,6 +253,7 @@ REFUSED = {
     "the header in line 1 has the name 'AGE' twice, in columns 1 and 3": "age,b,AGE \n1,2,3\n",
     "line 2 is not in UTF-8; .* `encoding: cp1252`": "a,b\n1,Plzeň\n".encode("cp1250"),
     "is not a table .* set data.parameters.encoding to utf-16-le": "a,b\n1,2\n".encode("utf-16-le"),
+    "is not a table .* control character in line 3": "a,b\n1,x\n2,y\0\n",
     "line 3 is not in UTF-8": "a,b\n1,ü\n".encode() + "2,ü\n".encode("cp1252"),
     "line 302: .* more than 131,072 bytes|line 302 has a cell": "a,b\n" + "1,x\n" * 300 + "1," + "x" * 200_000,
     "column a has 1,001 different values": "a,b\n" + "".join(f"k{row % 1001},1\n" for row in range(4000)),

@@ -26,7 +26,7 @@ from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.header import NUMERAL
 from fedjob_workloads._tables.reading.identifying import refuse_identifying
-from fedjob_workloads._tables.reading.options import FileFormat, Wanted
+from fedjob_workloads._tables.reading.options import FileFormat, Wanted, format_among
 from fedjob_workloads._tables.reading.roles import by_patient, is_repeated, means_person, patient_keys, place_of
 from fedjob_workloads._tables.reading.user_ids import user_keys
 
@@ -38,7 +38,7 @@ _BLOCK: Final = 32
 
 def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = None) -> Split:
     """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
-    form = FileFormat(**settings.model_dump(include=set(FileFormat.model_fields)))
+    form = format_among(dict(settings))
     wanted = _wanted(settings, guard)
     grid, notes = _grid(path, settings, form, wanted, guard)
     group = None

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from fedjob_client.data.dataset import MAX_CLASSES
 from fedjob_protocol.declaration import either
-from fedjob_protocol.wire import Message
+from fedjob_workloads._tables.reading.options import BasicFormat
 
 Side: TypeAlias = Annotated[int, Field(ge=1, le=65_536)]
 """Height or width of an image in pixels, or its number of channels."""
@@ -24,7 +24,7 @@ Classes: TypeAlias = Annotated[
 ]
 
 
-class CsvParameters(Message):
+class CsvParameters(BasicFormat):
     """``data.parameters`` of ``csv``."""
 
     label: Column = None
@@ -38,22 +38,10 @@ class CsvParameters(Message):
     """Name of the column with each row's user, for the partition ByUser. It is no feature."""
     group: Annotated[str, Field(coerce_numbers_to_str=True)] | None = None
     """Name of the column with the patient, whose rows stay together and count once in every limit. It is no feature."""
-    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
-    """States that no patient has several rows, although some column repeats like an id."""
     classes: Classes = None
     """Number of classes, or their names in order; Auto takes 0.0, 1.0 … for classes too."""
     test_path: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
     """A file with the held-out examples. By default, a fifth of the rows is held out."""
-    delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
-    """The character between cells. By default, it is detected."""
-    header: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Line with the names of the columns, from 1; 0 if there is none."""
-    decimal: Literal[".", ","] | None = None
-    """The decimal mark. By default, it is detected."""
-    encoding: Annotated[str, Field(max_length=40)] | None = None
-    """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
-    sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
-    """The sheet of a workbook. By default, it is the only visible one with content."""
     scale: float = Field(default=1.0, gt=0, le=1e9)
     """Divisor of the features."""
     image: tuple[Side, Side, Side] | None = None

@@ -16,27 +16,22 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from fedjob_client._datasets.offer import offer_of
-from fedjob_client._datasets.whole_groups import held_out_patients, refuse_parted_patients
-from fedjob_client.data.dataset import Array, Source, Split, path_of, random_generator
+from fedjob_client._datasets.whole_groups import refuse_parted_patients
+from fedjob_client.data.dataset import Array, Source, Split, path_of
 from fedjob_client.errors import DataError
-from fedjob_protocol._numerics.patients import (
-    has_repeats,
-    patients_of,
-)
+from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._tables.csv_columns import are_matched, places_of
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._tables.csv.parameters import CsvParameters
-from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each
+from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each, held_out_rows
 from fedjob_workloads._tables.reading.reader import naming
 
 if TYPE_CHECKING:
     from fedjob_workloads._tables.csv.guard import CsvGuard
 
-HELD_OUT_PART: Final = 5
-"""One of this many lines is held out."""
-SPLIT_SEED: Final = 4180
+HELD_OUT: Final = 0.2
 
 
 @built_in("csv", CsvParameters, needs_path=True)
@@ -65,7 +60,7 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         if offer is None:
             guard = None
         elif settings.test_path is None:
-            guard = CsvGuard(offer, training_rows=_rows)
+            guard = CsvGuard(offer, training_rows)
         else:
             guard = CsvGuard(offer, training_rows=lambda total, _: np.arange(total))
         tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
@@ -82,9 +77,10 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
             return test if is_held_out else train
         (table,) = read()
         if table.users is None:
-            rows = _rows(len(table), table.patients, is_held_out=is_held_out)
+            held_out = held_out_rows(len(table), HELD_OUT, table.patients, "data csv")
         else:
-            rows = np.flatnonzero(held_out_of_each(table.users, 1 / HELD_OUT_PART, table.patients) == is_held_out)
+            held_out = held_out_of_each(table.users, HELD_OUT, table.patients)
+        rows = np.flatnonzero(held_out == is_held_out)
         patients = patients_of(table.patients, rows)
         return replace(table, x=table.x[rows], y=table.y[rows], users=table.users_of(rows), patients=patients)
 
@@ -96,13 +92,9 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
     )
 
 
-def _rows(total: int, patients: Array | None = None, *, is_held_out: bool = False) -> Array:
-    """Return the numbers of the training rows, or of the held-out ones. A patient's rows stay on one side."""
-    if patients is not None and has_repeats(patients):
-        return np.flatnonzero(held_out_patients(patients, 1 / HELD_OUT_PART, "data csv") == is_held_out)
-    order = random_generator(SPLIT_SEED).permutation(total)
-    count = total // HELD_OUT_PART
-    return np.sort(order[:count] if is_held_out else order[count:])
+def training_rows(total: int, patients: Array | None) -> Array:
+    """Return the numbers of the rows that are not held out, which are those of the data set ``table``."""
+    return np.flatnonzero(~held_out_rows(total, HELD_OUT, patients, "data csv"))
 
 
 def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = None) -> Split:

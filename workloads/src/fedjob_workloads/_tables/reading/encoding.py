@@ -19,8 +19,12 @@ _CONTROL: Final = re.compile(rb"[\x00\x02-\x08]")
 def as_utf8(content: bytes, encoding: str | None) -> bytes:
     """Return a text in UTF-8 without a byte order mark; raise `DataError`, which quotes no cell."""
     is_plain = not encoding and not marked_encoding(content)
-    if is_plain and _CONTROL.search(content[:_START_BYTES]):
-        raise DataError(f"{NO_TABLE}; for UTF-16 without a byte order mark, set data.parameters.encoding to utf-16-le")
+    if is_plain and (control := _CONTROL.search(content[:_START_BYTES])):
+        line = content.count(b"\n", 0, control.start()) + 1
+        raise DataError(
+            f"{NO_TABLE}; if it is text, remove the control character in line {line}, or for UTF-16 without a byte "
+            "order mark set data.parameters.encoding to utf-16-le"
+        )
     if not (is_plain and content.isascii()):  # most large files need no copy
         content = converted(content, encoding)
     return content.removesuffix(b"\x1a")  # the end of a file under DOS

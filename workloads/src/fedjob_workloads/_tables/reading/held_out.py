@@ -1,8 +1,8 @@
-"""Hold out a share of each user's examples, for simulations with the partition ``ByUser``.
+"""Choose the rows of a table that are held out: at random, by patient, or a share of each user's.
 
-``data.parameters.user`` names a column with the owner of each example, such as its author. All examples of a user go to
-one client, so each user needs held-out examples for that client to evaluate on. Users are known only by a hash of their
-id.
+``data.parameters.user`` names a column with the owner of each example, such as its author. The partition ``ByUser``
+gives all examples of a user to one client, so each user needs held-out examples for that client to evaluate on. Users
+are known only by a hash of their id.
 """
 
 from typing import Final
@@ -10,10 +10,13 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._datasets.offer import Offer
+from fedjob_client._datasets.whole_groups import held_out_patients
 from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._numerics.patients import has_repeats
 
-SPLIT_SEED: Final = 0x757365
+ROWS_SEED: Final = 4180
+USERS_SEED: Final = 0x757365
 
 
 def check_not_member(user: object, offer: Offer | None) -> None:
@@ -21,6 +24,16 @@ def check_not_member(user: object, offer: Offer | None) -> None:
     is_real_site = offer is not None  # an offer has the terms of a site's policy
     if user is not None and is_real_site:
         raise SettingsError("data.parameters.user: is for simulations, not for a site's data; remove it")
+
+
+def held_out_rows(rows: int, share: float, patients: Array | None, source: str) -> Array:
+    """Return for each row of the file ``source`` whether it is held out. The rows of a patient stay together."""
+    if patients is not None and has_repeats(patients):
+        return held_out_patients(patients, share, source)
+    count = int(rows * share + 1e-9)  # 100 * 0.29 is slightly below 29
+    is_held_out = np.zeros(rows, dtype=bool)
+    is_held_out[random_generator(ROWS_SEED).permutation(rows)[:count]] = True
+    return is_held_out
 
 
 def held_out_of_each(users: Array, share: float, units: Array | None = None) -> Array:
@@ -36,7 +49,7 @@ def held_out_of_each(users: Array, share: float, units: Array | None = None) -> 
         return np.zeros(len(users), bool)
     if units is None:
         units = np.empty(len(users), np.uint64)
-        units[np.argsort(users, kind="stable")] = random_generator(SPLIT_SEED).permutation(len(users))
+        units[np.argsort(users, kind="stable")] = random_generator(USERS_SEED).permutation(len(users))
     order = np.lexsort((units, users))  # by user, and within each by unit
     users = users[order]
     units = units[order]

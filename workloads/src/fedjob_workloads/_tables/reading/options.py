@@ -25,18 +25,12 @@ if TYPE_CHECKING:
     from fedjob_client._datasets.offer import Offer
 
 
-class FileFormat(Message):
-    """Overrides of the reader's guesses."""
+class BasicFormat(Message):
+    """The overrides of the reader's guesses that the data set ``csv`` has too."""
 
-    columns: Cells | None = None
-    """Names of all columns, for a file without a header. Together with ``header``, they replace the file's names."""
     header: Annotated[int, Field(ge=0, le=1000)] | None = None
     """The line with the column names, counted from 1, or 0 if there is none. By default, it is the line with words
     above numbers, or with names that the job uses; up to 49 shorter lines above it are skipped."""
-    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Number of non-empty rows to skip below the header, such as units."""
-    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
-    """Number of non-empty rows to skip at the end, such as totals."""
     delimiter: Annotated[str, Field(min_length=1, max_length=1)] | None = None
     """By default, the comma, semicolon, tab or vertical bar that gives the most regular rows."""
     decimal: Literal[".", ","] | None = None
@@ -45,12 +39,23 @@ class FileFormat(Message):
     """The encoding of a text file that is not in UTF-8 and has no byte order mark, such as ``cp1252`` or ``cp1250``."""
     sheet: Annotated[str, Field(max_length=253, coerce_numbers_to_str=True)] | None = None
     """The sheet of a workbook. By default, it is the only visible one with content."""
+    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
+    """States that no patient has several rows, although some column repeats like an id."""
+
+
+class FileFormat(BasicFormat):
+    """All overrides of the reader's guesses."""
+
+    columns: Cells | None = None
+    """Names of all columns, for a file without a header. Together with ``header``, they replace the file's names."""
+    subheader: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Number of non-empty rows to skip below the header, such as units."""
+    footer: Annotated[int, Field(ge=0, le=1000)] | None = None
+    """Number of non-empty rows to skip at the end, such as totals."""
     missing_values: Cells | None = None
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
-    one_row_per_patient: Annotated[bool, Field(strict=True)] = False
-    """States that no patient has several rows, although some column repeats like an id."""
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""

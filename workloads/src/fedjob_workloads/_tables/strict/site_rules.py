@@ -28,7 +28,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.csv.table import _rows
+from fedjob_workloads._tables.csv.table import training_rows
 from fedjob_workloads._tables.reading.options import format_among
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer, examples_of
 from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance, table_of
@@ -139,8 +139,7 @@ def _used_examples(data: DataConfig, offer: Offer, split: Split) -> tuple[WholeF
     has_test_file = any(map(data.parameters.get, TEST_PATHS))
     if has_test_file:
         return file, [all_rows]
-    training_rows = RowSet(ANALYSED, _rows(file.rows, file.patients))  # those that csv does not hold out
-    return file, [training_rows, all_rows]
+    return file, [RowSet(ANALYSED, training_rows(file.rows, file.patients)), all_rows]
 
 
 def _check_has_rows(site: SitePolicy, table: TableTrainer) -> None:

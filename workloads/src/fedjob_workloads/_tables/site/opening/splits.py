@@ -14,15 +14,14 @@ import numpy as np
 
 from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.registry import limited
-from fedjob_client._datasets.whole_groups import group_owners, held_out_patients, refuse_parted_patients
-from fedjob_client.data.dataset import Array, random_generator
+from fedjob_client._datasets.whole_groups import group_owners, refuse_parted_patients
+from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats, patients_of
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol.config import PartitionConfig, PartitionScheme
-from fedjob_workloads._tables.csv.table import SPLIT_SEED
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.reading.held_out import held_out_of_each
+from fedjob_workloads._tables.reading.held_out import held_out_of_each, held_out_rows
 from fedjob_workloads._tables.site.opening.labels import coded
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
@@ -78,15 +77,10 @@ def _draw_held_out(rows: Rows, share: float) -> Array:
     is_held_out = np.zeros(table.rows, dtype=bool)
     if not share:
         return is_held_out
+    if rows.users is None:
+        return held_out_rows(table.rows, share, table.patients, table.source)
     patients = table.patients if has_repeats(table.patients) else None
-    if rows.users is not None:  # hold out that share of each user's rows
-        is_held_out[rows.numbers] = held_out_of_each(rows.users, share, patients_of(patients, rows.numbers))
-        if patients is None:
-            return is_held_out
-        return np.isin(patients, patients[is_held_out])  # with all further rows of these patients
-    if patients is not None:
-        return held_out_patients(patients, share, table.source)
-    count = int(table.rows * share + 1e-9)  # 100 * 0.29 is slightly below 29
-    shuffled = random_generator(SPLIT_SEED).permutation(table.rows)
-    is_held_out[shuffled[:count]] = True
-    return is_held_out
+    is_held_out[rows.numbers] = held_out_of_each(rows.users, share, patients_of(patients, rows.numbers))
+    if patients is None:
+        return is_held_out
+    return np.isin(patients, patients[is_held_out])  # with all further rows of these patients
