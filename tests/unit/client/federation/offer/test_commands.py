@@ -3,16 +3,20 @@
 import json
 import re
 import shlex
+from dataclasses import replace
 
 import numpy as np
 import pytest
 
+from fedjob_agent._dialog.options import DraftOptions
+from fedjob_agent._joining.policy_options import check_options, drafted
 from fedjob_agent._offer.changes import changed, read_change
 from fedjob_agent._offer.commands import add_commands
 from fedjob_agent._offer.yaml_text import comments, rewritten
-from fedjob_agent._policy.policy_file import parse_policy
+from fedjob_agent._policy.policy_file import parse_policy, read_rules
 from fedjob_agent._state.folder import AgentFolder, Enrolment, write_record
 from fedjob_client._datasets.disclosure import Disclosure
+from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.options import program
 from tests.unit.client.federation.offer.test_draft import AT, OFFER, Drafted
 from tests.unit.client.policy.strict_member import ACCEPTED
@@ -52,6 +56,16 @@ def test_a_table_in_a_code_page_is_offered_with_its_encoding(site, tmp_path):
     site.run(*offer, "--encoding", "cp1250")
     assert site.site.data["towns"].model_extra["encoding"] == "cp1250"
     assert "plzeň" in site.run("offer").lower()
+
+
+def test_join_stores_the_encoding_and_may_repeat_it(tmp_path):
+    (tmp_path / "towns.csv").write_text("town,ill\n" + "Plzeň,0\nBrno,1\n" * 30, encoding="cp1250")
+    options = DraftOptions(data=(f"towns={tmp_path / 'towns.csv'}",), encoding="cp1250")
+    file = tmp_path / "site.yaml"
+    file.write_text(drafted(options, "heart", file).text, encoding="utf-8")
+    check_options(options, read_rules(file), file)
+    with pytest.raises(SettingsError, match="does not agree with --encoding cp1252"):
+        check_options(replace(options, encoding="cp1252"), read_rules(file), file)
 
 
 def test_each_consent_is_told_in_words(site):
