@@ -187,10 +187,8 @@ class Report:
         if isinstance(time, bool) or not isinstance(time, Real | None):
             raise UsageError(f"time is {time!r}; give one number, or omit it for all of the study's times")
         with input_file(rows, by_name=True) as file:
-            inputs = Inputs(inputs=file, images=(), image_size=None, is_inverted=False, samples=0)
-            return column_records(
-                report_predictions(self._content, inputs, None if time is None else float(time)), rows
-            )
+            predicted = report_predictions(self._content, Inputs(inputs=file), None if time is None else float(time))
+        return column_records(predicted, rows)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the whole report as a dictionary, as `fedjob report -o json` does."""

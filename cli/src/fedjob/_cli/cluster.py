@@ -24,14 +24,12 @@ AS_TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io"
 """Media type for the columns of ``kubectl get``."""
 
 
-def submit(
-    cluster: Cluster, file: Path, overrides: tuple[str, ...], *, watch_it: bool, options: SubmitOptions | None = None
-) -> int:
+def submit(cluster: Cluster, file: Path, overrides: tuple[str, ...], *, watch_it: bool, options: SubmitOptions) -> int:
     """Create the job of a manifest; return the exit code."""
     job = load_manifest(file, overrides)
-    is_dry = options is not None and options.dry_run
+    is_dry = options.dry_run
     with redirect_stdout(sys.stderr):  # scripts read the name of the job from the first line
-        created = submit_job(cluster, job, Code(home_of(file)), options or SubmitOptions())
+        created = submit_job(cluster, job, Code(home_of(file)), options)
     verb = "patched" if "status" in created else "created"
     _print_change(cluster, created, f"{verb} (dry run)" if is_dry else verb, is_dry=is_dry)
     return watch(job.metadata.name, cluster) if watch_it and not is_dry else 0

@@ -5,19 +5,16 @@ steps.
 """
 
 import shlex
-import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import closing, suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from fedjob._cli.output import answer, say
-from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cluster.client import Cluster
 from fedjob._federation.findings import MAX_NAMED
 from fedjob._federation.hub import running_hub
-from fedjob._federation.invitations import JOINED, write_invitations
+from fedjob._federation.invitations import JOINED, InvitationFile, write_invitations, write_researcher_invitations
 from fedjob._federation.overview import column_rows, job_lines, next_steps, site_rows, term_lines
 from fedjob._federation.project_overview import project_lines, researcher_lines
 from fedjob_protocol._codes.errors import shortened
@@ -36,22 +33,39 @@ def cluster_options(cluster: Cluster | None) -> str:
 
 def invite(name: str, sites: Sequence[str], out: Path, cluster: Cluster | None) -> None:
     """Write invitations, and say how to pass them on."""
-    written = []
-    for invitation in write_invitations(running_hub(name, cluster), sites, out):
-        say(f"wrote {invitation.file}" + (f"\nnote: {invitation.note}" if invitation.note else ""))
-        written.append(invitation)
+    written, document = _announced(write_invitations(running_hub(name, cluster), sites, out), "site")
     answer(
-        {
-            "invitations": [
-                {"site": invitation.name, "file": invitation.file, "expiresAt": invitation.expires_at}
-                for invitation in written
-            ]
-        },
+        document,
         "Send each site its own file by a channel that you trust, such as encrypted mail: anyone who has it can join",
         f"as that site. It works once, until {_cell(written[0].expires_at)}. The site then runs, with its own table:",
         f"  fedjob-client join {written[0].file.name} --data NAME=FILE",
         "Tell all sites the same NAME, such as patients. A site on Kubernetes installs the chart fedjob-site instead.",
     )
+
+
+def invite_researchers(name: str, researchers: Sequence[str], out: Path, cluster: Cluster | None) -> None:
+    """Write invitations, and say how to pass them on."""
+    written, document = _announced(
+        write_researcher_invitations(running_hub(name, cluster), researchers, out), "researcher"
+    )
+    answer(
+        document,
+        "Send each researcher their own file by a channel that you trust: anyone who has it can log in as them.",
+        f"It works once, until {_cell(written[0].expires_at)}. The researcher runs, on their own machine:",
+        f"  fedjob federation login {written[0].file.name}",
+        "After that, you can list the researcher in a project.",
+    )
+
+
+def _announced(invitations: Iterable[InvitationFile], party: str) -> tuple[list[InvitationFile], dict[str, Any]]:
+    """Name each file as soon as it is written; return all, and the command's JSON."""
+    written = []
+    for invitation in invitations:
+        say(f"wrote {invitation.file}" + (f"\nnote: {invitation.note}" if invitation.note else ""))
+        written.append(invitation)
+    return written, {
+        "invitations": [{party: item.name, "file": item.file, "expiresAt": item.expires_at} for item in written]
+    }
 
 
 def show(name: str, cluster: Cluster | None) -> None:
@@ -99,18 +113,12 @@ def _cell(value: object) -> str:
 
 def show_page(name: str, cluster: Cluster | None, *, has_browser: bool) -> None:
     """Serve the coordinator's page until interrupted."""
-    from fedjob._cli.page import open_browser  # noqa: PLC0415 - slow, and the other commands do not need these
+    from fedjob._cli.page import show_until_interrupted  # noqa: PLC0415 - slow, and other commands do not need these
     from fedjob._page.federation import FederationPage  # noqa: PLC0415
 
     hub = running_hub(name, cluster)
     hub.view()  # fail now if the hub does not answer
-    interrupt_on_signals()
-    with closing(FederationPage(hub)) as page, suppress(KeyboardInterrupt):
-        answer({"url": page.url}, f"{page.url} shows the page until you press Ctrl-C")
-        if has_browser:
-            open_browser(page.url)
-        while True:
-            time.sleep(60)
+    show_until_interrupted(FederationPage(hub), has_browser=has_browser)
 
 
 def remove(name: str, sites: Sequence[str], cluster: Cluster | None) -> None:

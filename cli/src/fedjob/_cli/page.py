@@ -3,15 +3,15 @@
 The second is here since a run is stopped by a request to the server of its page.
 """
 
-import signal
 import time
 import webbrowser
 from collections.abc import Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from threading import Thread
 
 from fedjob._cli.output import answer, say
+from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.job import ClusterJob
 from fedjob._errors import UsageError
@@ -19,6 +19,7 @@ from fedjob._federation.runs import withdraw
 from fedjob._local.folder import RunFolder, all_runs
 from fedjob._page.serve import PageServer
 from fedjob._results.source import Source
+from fedjob_protocol._http.loopback import LoopbackServer
 
 
 def stop_run(folder: RunFolder) -> None:
@@ -46,21 +47,24 @@ def open_page(targets: Sequence[str], cluster: Cluster | None, *, has_browser: b
     Raises:
         FedjobError: If there is no such job.
     """
-    with ExitStack() as stack:
-        if cluster is None:
-            folders = [Path(target) for target in targets] or all_runs()
-            sources: list[Source] = [RunFolder(folder) for folder in folders]
-        else:
-            sources = [ClusterJob(cluster, name) for name in targets or cluster.job_names()]
-        if not sources:
-            raise UsageError("there is no job to show; start one with: fedjob run FILE")
-        if len(sources) == 1:
-            sources[0].load()  # raises if there is no such job
-        server = stack.enter_context(closing(PageServer(sources)))
-        answer({"url": server.url}, f"{server.url} shows the page until you press Ctrl-C")
+    if cluster is None:
+        folders = [Path(target) for target in targets] or all_runs()
+        sources: list[Source] = [RunFolder(folder) for folder in folders]
+    else:
+        sources = [ClusterJob(cluster, name) for name in targets or cluster.job_names()]
+    if not sources:
+        raise UsageError("there is no job to show; start one with: fedjob run FILE")
+    if len(sources) == 1:
+        sources[0].load()  # raises if there is no such job
+    show_until_interrupted(PageServer(sources), has_browser=has_browser)
+
+
+def show_until_interrupted(page: LoopbackServer, *, has_browser: bool) -> None:
+    """Name the address of a page, and close it on Ctrl-C or SIGTERM."""
+    interrupt_on_signals()
+    with closing(page), suppress(KeyboardInterrupt):
+        answer({"url": page.url}, f"{page.url} shows the page until you press Ctrl-C")
         if has_browser:
-            open_browser(server.url)
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
-        with suppress(KeyboardInterrupt):
-            while True:
-                time.sleep(60)  # on Windows, Ctrl-C does not end the wait for a lock
+            open_browser(page.url)
+        while True:
+            time.sleep(60)  # on Windows, Ctrl-C does not end the wait for a lock

@@ -14,13 +14,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from fedjob._cli.output import answer, say
-from fedjob._cluster.client import Cluster
 from fedjob._local.code import Code
-from fedjob._local.folder import RunFolder
 from fedjob._results.inputs import Inputs
 from fedjob._results.prediction import LOG_HAZARD_RATIO, prediction
 from fedjob._results.report_prediction import job_predictions
-from fedjob._results.source import Source, results_of
+from fedjob._results.source import Source
 from fedjob._results.workload import export_of
 from fedjob_protocol._storage.prediction_table import PredictedColumns, prediction_table, write_csv
 from fedjob_protocol._storage.text_table import aligned
@@ -34,35 +32,9 @@ _NO_RISK: Final = (
 
 
 def predict(
-    path: Path,
-    inputs: Inputs,
-    *,
-    which: str | None,
-    trainer_path: Path | None,
-    model: Path | None = None,
-    as_csv: bool = False,
+    source: Source, inputs: Inputs, *, which: str | None, trainer_path: Path | None, model: Path | None, as_csv: bool
 ) -> None:
-    """Predict with a model of a run, and print the result."""
-    _predict(RunFolder(path), inputs, which, trainer_path, model, as_csv=as_csv)
-
-
-def predict_on_cluster(
-    cluster: Cluster,
-    name: str,
-    inputs: Inputs,
-    *,
-    which: str | None = None,
-    trainer_path: Path | None = None,
-    model: Path | None = None,
-    as_csv: bool = False,
-) -> None:
-    """Predict with a model of a job on a cluster, and print the result."""
-    _predict(results_of(name, cluster), inputs, which, trainer_path, model, as_csv=as_csv)
-
-
-def _predict(
-    source: Source, inputs: Inputs, which: str | None, trainer_path: Path | None, model: Path | None, *, as_csv: bool
-) -> None:
+    """Predict with a model of a run or of a job on a cluster, and print the result."""
     if export_of(source.load()).predicts_from_report:
         chooses_model = which not in (None, "best", "final") or bool(model or trainer_path)
         _show_columns(job_predictions(source, inputs, chooses_model=chooses_model), as_csv=as_csv)

@@ -1,13 +1,11 @@
 """The commands of ``fedjob federation`` for researchers and projects. Each prints its result with the next step."""
 
-from collections.abc import Sequence
 from pathlib import Path
 
 from fedjob._cli.output import answer, say
 from fedjob._cluster.client import Cluster
 from fedjob._federation.credentials import credentials_file
 from fedjob._federation.hub import running_hub
-from fedjob._federation.invitations import write_researcher_invitations
 from fedjob._federation.login import log_in
 from fedjob._federation.project_overview import gap_notes, project_lines
 from fedjob._federation.projects import as_researcher
@@ -17,22 +15,6 @@ from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.obstacles import project_obstacles
 from fedjob_protocol._federation.projects import REFRESH_RULE
 from fedjob_protocol._privacy.settings import MIN_PARTIES
-
-
-def invite_researchers(name: str, researchers: Sequence[str], out: Path, cluster: Cluster | None) -> None:
-    """Write invitations, and say how to pass them on."""
-    written = []
-    for invitation in write_researcher_invitations(running_hub(name, cluster), researchers, out):
-        say(f"wrote {invitation.file}" + (f"\nnote: {invitation.note}" if invitation.note else ""))
-        written.append(invitation)
-    listed = [{"researcher": item.name, "file": item.file, "expiresAt": item.expires_at} for item in written]
-    answer(
-        {"invitations": listed},
-        "Send each researcher their own file by a channel that you trust: anyone who has it can log in as them.",
-        f"It works once, until {written[0].expires_at:%Y-%m-%d %H:%M} UTC. The researcher runs, on their own machine:",
-        f"  fedjob federation login {written[0].file.name}",
-        "After that, you can list the researcher in a project.",
-    )
 
 
 def login(invitation: Path, server_ca: Path | None, *, insecure: bool) -> None:

@@ -66,20 +66,17 @@ def checked(job: FederatedJob, plan: Plan) -> tuple[FederatedJob, Plan]:
         raise UsageError(f"the sites of {federation} reach this job through their hub; remove {option('--listen')}")
     if plan.include and not federation:
         raise UsageError(f"{option('--include')} adds files for the sites of a federation, but the job has none")
-    if plan.resume:
-        job = with_begun_values(job, choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs))
-    if federation and plan.resume:
+    resumed_run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs) if plan.resume else None
+    if resumed_run:
+        job = with_begun_values(job, resumed_run)
+    if federation and resumed_run:
         from fedjob._engine.federation import kept_link  # noqa: PLC0415 - only for a federation
         from fedjob._federation.folder import find_folder  # noqa: PLC0415 - only for a federation
 
-        run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
-        link = kept_link(run, find_folder(federation, plan.home))
-        job = _with_kept_traits(job, run.load())
+        link = kept_link(resumed_run, find_folder(federation, plan.home))
+        job = _with_kept_traits(job, resumed_run.load())
     # A resumed run of a federation keeps the code that its sites approved, so the user's present files do not count.
     keeps_traits = link is not None and job.spec.strategy.traits is not None
-    resumed_run = None
-    if plan.resume and git_of(job.spec):
-        resumed_run = choose(job.metadata.name, plan.folder, resume=True, parent=plan.runs)
     job, code = checked_out(job, plan.code, plan.home, resumed_run)
     plan = replace(plan, code=code)
     check_requirements(job, code)

@@ -9,10 +9,10 @@ import os
 from pathlib import Path
 from typing import Final
 
-from filelock import FileLock, Timeout
 from pydantic import TypeAdapter, ValidationError
 
 from fedjob._errors import FedjobError, UsageError, file_errors
+from fedjob._local.folder import is_locked
 from fedjob._observer import option
 from fedjob_protocol._federation.admin_api import ACCESS_FILE, HubAccess
 from fedjob_protocol._federation.names import Label
@@ -52,15 +52,7 @@ class FederationFolder:
 
     def is_served(self) -> bool:
         """Return whether `fedjob federation serve` runs."""
-        if not self.lock_file.exists():  # taking the lock would create it
-            return False
-        try:
-            with FileLock(self.lock_file, timeout=LOOK_SECONDS):
-                return False
-        except Timeout:  # another process holds the lock
-            return True
-        except OSError:
-            return False
+        return is_locked(self.lock_file, LOOK_SECONDS)
 
     def access(self) -> HubAccess:
         """Return address and token of the hub's latest start; raise `FedjobError` if there was none."""

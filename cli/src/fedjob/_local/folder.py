@@ -144,17 +144,7 @@ class RunFolder:
 
     def is_running(self) -> bool:
         """Return whether a process runs the job; false if that cannot be determined."""
-        if not (self.path / "lock").exists():  # taking the lock would create it
-            return False
-        lock = FileLock(self.path / "lock")
-        try:
-            lock.acquire(timeout=LOOK_SECONDS)
-        except Timeout:
-            return True
-        except OSError:
-            return False
-        lock.release()
-        return False
+        return is_locked(self.path / "lock", LOOK_SECONDS)
 
     def versions(self, deadline: float = math.inf) -> Iterator[FederatedJob]:
         """Yield the job now and after each change, while it runs and the monotonic clock is before ``deadline``."""
@@ -333,6 +323,17 @@ class RunFolder:
         if not file.is_file():
             raise ResultError(f"{self.path} keeps the best and the newest model, not that of round {round_number}")
         return file
+
+
+def is_locked(file: Path, seconds: float) -> bool:
+    """Return whether another process holds a lock for so long; false if that cannot be determined."""
+    if not file.exists():  # taking the lock would create it
+        return False
+    try:
+        with FileLock(file, timeout=seconds):
+            return False
+    except OSError as error:
+        return isinstance(error, Timeout)
 
 
 def all_runs(parent: Path = RUNS) -> list[Path]:

@@ -1,5 +1,6 @@
 """Write into the spec of a run of a release up to 0.5 the encodings that were guessed for its tables."""
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -55,5 +56,5 @@ def spec_with_encodings(spec: FederatedJobSpec, home: Path) -> FederatedJobSpec:
     return spec.model_copy(update={"data": data, "client_groups": groups, "evaluation": evaluation})
 
 
-def _needed(data: DataSpec, parameters: dict[str, Any], home: Path) -> str | None:
+def _needed(data: DataSpec, parameters: Mapping[str, Any], home: Path) -> str | None:
     return former_encoding(home, data.path, parameters) if data.name in (CSV, *SURVEYED) else None

@@ -36,10 +36,10 @@ class Inputs:
 
     inputs: Location | None
     """A file with a table, a JSON list or an npz array."""
-    images: tuple[Location, ...]
-    image_size: str | None
-    is_inverted: bool
-    samples: int
+    images: tuple[Location, ...] = ()
+    image_size: str | None = None
+    is_inverted: bool = False
+    samples: int = 0
     """Number of held-out examples if there is no other input."""
     texts: tuple[str, ...] = ()
     id_column: str | None = None

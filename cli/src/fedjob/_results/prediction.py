@@ -74,8 +74,6 @@ def prediction(
         if inputs.inputs is None or not is_table_job:
             raise UsageError("--id needs a table in --inputs, and a job with the dataset table; omit it")
     reply, names = _answer(source, job, inputs, which, code, model)
-    if inputs.id_column is not None and "ids" not in reply:
-        raise ResultError("the model server is too old for --id; add --checkpoint ROUND to predict on this machine")
     if job_traits(job).outcome is Outcome.SURVIVAL:
         reply["scale"] = LOG_HAZARD_RATIO
     return reply, names

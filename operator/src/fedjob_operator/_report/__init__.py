@@ -1,7 +1,8 @@
 """Turn the records of a complete job into its report: a web page, a spreadsheet or JSON.
 
 `job_results` holds what the job has stored, with true counts. `assembly` builds a `document` from that, which
-`webpage`, `figures` and `spreadsheet` only format. A workload adds its own content and sections through `workload`.
+`webpage`, `figures` and `spreadsheet` only format. A workload adds the description of the data, and its own sections,
+through `workload`.
 
 A *small count* is above 0 and below ``min_count``, which is 5 unless a site asks for more. It could identify patients,
 so it is hidden before it enters the document. A *cover* is a further cell that is hidden so that a total does not

@@ -1,9 +1,12 @@
 """Options of ``fedjob init`` for which no workload is installed."""
 
 import pytest
+from click.testing import CliRunner
 
+from fedjob.__main__ import cli
 from fedjob._errors import UsageError
 from fedjob._manifest.request import CatalogueSource
+from fedjob_protocol._registry import workloads
 from fedjob_workloads._tables.drafting import workload
 from fedjob_workloads._tables.drafting.federation.draft import draft_from
 from fedjob_workloads._tables.drafting.files import draft_once, draft_tables
@@ -30,3 +33,11 @@ def test_a_formula_is_refused(tmp_path):
         draft_tables(TablesRequest(tables=[tmp_path / "north.csv"], **options))
     with pytest.raises(UsageError, match="has no workload for formula="):
         draft_from(SOURCE, TablesRequest(tables=(), **options))
+
+
+def test_a_command_that_needs_tables_ends_with_one_sentence_without_them(monkeypatch, tmp_path):
+    monkeypatch.setattr(workloads, "is_installed", lambda _workload: False)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "north.csv").touch()
+    result = CliRunner().invoke(cli, ["init", "--table", "north.csv", "--label", "ill"])
+    assert (result.exit_code, result.output) == (1, f"fedjob: {workloads.MissingWorkloadError('tables')}\n")

@@ -16,7 +16,7 @@ WORDS = {"0": "no", "1": "yes"}
 @pytest.fixture
 def printed(tmp_path, monkeypatch):
     def run(found, names, *options):
-        monkeypatch.setattr(predict, "RunFolder", lambda _: SimpleNamespace(load=job))
+        monkeypatch.setattr("fedjob._results.source.RunFolder", lambda _: SimpleNamespace(load=job))
         monkeypatch.setattr(predict, "prediction", lambda *_, **__: (dict(found), names))
         done = invoke("predict", tmp_path, *options, cwd=tmp_path)
         assert done.exit_code == 0, done.stderr

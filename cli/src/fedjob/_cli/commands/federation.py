@@ -85,13 +85,11 @@ def invite_command(
     """
     if bool(sites) == bool(researchers):
         raise click.UsageError("name either sites, or a researcher with --researcher")
-    if researchers:
-        from fedjob._cli.projects import invite_researchers
+    from fedjob._cli.federation import invite, invite_researchers
 
+    if researchers:
         invite_researchers(name, researchers, out, cluster)
     else:
-        from fedjob._cli.federation import invite
-
         invite(name, sites, out, cluster)
 
 

@@ -161,18 +161,15 @@ def doctor_command(is_strict: bool, cluster: "Cluster") -> None:
     "--tail", default=100, type=click.IntRange(-1), help="Number of lines from the end of each log; -1 shows all."
 )
 @ON_CLUSTER
-def logs_command(target: str, cluster: "Cluster | None", follow: bool, tail: int, **programs: Any) -> None:
+def logs_command(target: str, cluster: "Cluster | None", **options: Any) -> None:
     """Print the logs of a job's programs.
 
     On a cluster, also print the last lines of deleted pods, and the tracebacks of failed clients.
     """
-    from fedjob._cli.logs import show_logs, show_run_logs
-    from fedjob._local.logs import ProgramFilter
+    from fedjob._cli.logs import show_logs
+    from fedjob._results.source import source_of
 
-    which = ProgramFilter(job=target, **programs)
-    if cluster is None:
-        sys.exit(show_run_logs(Path(target), which, follow=follow, tail=tail))
-    sys.exit(show_logs(cluster, which, follow=follow, tail=tail))
+    show_logs(source_of(target, cluster), **options)
 
 
 @cli.command("stop")

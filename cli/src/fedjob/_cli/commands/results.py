@@ -195,28 +195,18 @@ def model_pull_command(target: str, cluster: "Cluster | None", **options: Any) -
     help="Output format. csv has the probability of each class.",
 )
 @ON_CLUSTER
-def predict_command(
-    target: str,
-    which: str | None,
-    cluster: "Cluster | None",
-    trainer_path: Path | None,
-    model: Path | None,
-    **options: Any,
-) -> None:
+def predict_command(target: str, cluster: "Cluster | None", kind: str, **options: Any) -> None:
     """Predict with a model of a run or job. If the job has model servers, they compute the predictions.
 
     For two classes, P(CLASS) is the probability of the second class, the event. A Cox model predicts a log hazard
     ratio; with a formula, also the risk at each of the study's times.
     """
-    from fedjob._cli.predict import predict, predict_on_cluster
+    from fedjob._cli.predict import predict
     from fedjob._results.inputs import Inputs
+    from fedjob._results.source import results_of
 
-    as_csv = options.pop("kind") == "csv"
-    inputs = Inputs(**options)
-    if cluster is not None:
-        predict_on_cluster(cluster, target, inputs, which=which, trainer_path=trainer_path, model=model, as_csv=as_csv)
-    else:
-        predict(Path(target), inputs, which=which, trainer_path=trainer_path, model=model, as_csv=as_csv)
+    choice = {name: options.pop(name) for name in ("which", "trainer_path", "model")}
+    predict(results_of(target, cluster), Inputs(**options), **choice, as_csv=kind == "csv")
 
 
 @cli.command("verify")

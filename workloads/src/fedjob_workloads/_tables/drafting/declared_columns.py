@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from fedjob._manifest.reading import check_document
 from fedjob_operator._api.resolve import client_privacy
-from fedjob_protocol._tables.keys import in_order, short_answers, value_key
+from fedjob_protocol._federation.offered_values import spellings
+from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import MIN_CELL, Kind, Outcome, SurveyedSite
 from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.survey.columns import BySite, by_column, is_left_out, level_rows
@@ -85,15 +86,10 @@ def surveyed_classes(sites: Sequence[SurveyedSite]) -> list[str]:
 
 def surveyed_values(column: BySite) -> list[str]:
     """Return the values of a column at all sites, in the order of their keys, as the first site spells each."""
-    names = level_names(column).values()
     # Sites compute the keys again from the declared list, where "y" is read as yes only if "n" is listed too.
     # If no spelling in that list would give a value's key, the key itself is listed.
-    answers = short_answers({value_key(name) for name in names})
-    spellings = {}
-    for name in names:
-        key = value_key(name)
-        spellings[answers.get(key, key)] = name
-    return [spellings.get(key, key) for key in in_order(level_rows(column.values()))]
+    valid_spellings = spellings(level_names(column).values())
+    return [valid_spellings.get(key, key) for key in in_order(level_rows(column.values()))]
 
 
 def level_names(column: BySite) -> dict[str, str]:
