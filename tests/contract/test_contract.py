@@ -5,6 +5,7 @@ import re
 import pytest
 
 from fedjob_client._baseline.kept import find
+from fedjob_workloads._studies.schemas.result import study_result_in
 from tests.contract.cells import CELLS, run
 from tests.contract.subjects import SUBJECTS
 from tests.support.shared_results import once_per_run
@@ -40,9 +41,9 @@ def reference(tmp_path_factory):
 def promised(outcome):
     assert outcome.exit == 0, outcome.output
     status, records = outcome.folder.status(), outcome.folder.rounds()
-    for result in records[-1].results or ():  # a plan also succeeds if some of its models fail
-        assert not getattr(result, "failure", None)
-        assert not [model.reason for model in getattr(result, "models", None) or () if model.reason]
+    if study := study_result_in(records[-1].results):  # a plan also succeeds if some of its models fail
+        assert not study.failure
+        assert not [model.reason for model in study.models or () if model.reason]
     return {
         "digests": [record.digest for record in records],
         "results": [(record.results, record.fit) for record in records],

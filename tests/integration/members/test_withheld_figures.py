@@ -5,6 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from fedjob_workloads._studies.schemas.result import study_result_in
 from tests.integration.disclosure.test_withholding import ward_study
 from tests.support.certificates import make_certificate
 from tests.support.faults.points import Fault, environment_of
@@ -71,7 +72,7 @@ def test_the_noise_of_a_withholding_member_is_in_no_digest_even_after_its_restar
     assert len(list((tmp_path / "killed").glob("fuse-*"))) == 1
     first, second = (run.folder.rounds()[-1] for run in (undisturbed, killed))
     assert first.digest == second.digest
-    (result,) = first.results
+    result = study_result_in(first.results)
     assert result.regression
     for words in ("the groups of old are neither counted", "Table 1 lacks stage", "steps of timeGrid have too few"):
         assert words in str(result.notes)

@@ -84,7 +84,7 @@ def part_of_job(
 
     If there is none, return the defaults of ``base``.
     """
-    of_data = [WORKLOAD_OF_DATA[data]] if data in WORKLOAD_OF_DATA else []
+    of_data = [WORKLOAD_OF_DATA[data]] if data is not None and data in WORKLOAD_OF_DATA else []
     for workload in workloads_of(model, algorithm) + of_data:
         part = load_part(workload, name, base)
         if part is not None:

@@ -20,7 +20,9 @@ from fedjob_protocol._statistics.workload import WorkloadStatistics
 
 def _installed() -> Iterator[Statistic[Any, Any]]:
     """Yield the common statistics first, so that a search imports no workload that the job does not need."""
-    yield from (Evaluation(), Screening(), *COUNTING_STATISTICS)
+    yield Evaluation()
+    yield Screening()
+    yield from COUNTING_STATISTICS
     yield from part_of_tables("statistics", WorkloadStatistics).statistics()
     for part in all_parts("statistics", WorkloadStatistics):
         yield from part.statistics()
