@@ -16,7 +16,7 @@ from tests.adapters.test_pretrained import IMAGE, LANGUAGE, TEXT, dataset, train
 @pytest.fixture(scope="module", autouse=True)
 def _no_rank_is_left():
     yield
-    processes().stop()
+    processes().close()
 
 
 def updates(name, kind, folder, monkeypatch, lora):

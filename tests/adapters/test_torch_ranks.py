@@ -10,7 +10,7 @@ import pytest
 import torch
 from torch import nn
 
-from fedjob_client.errors import Cancelled, TrainerError, end_of_traceback, raised_by_user
+from fedjob_client.errors import Cancelled, ClientError, TrainerError, end_of_traceback, raised_by_user
 from fedjob_client.torch import _stepper
 from fedjob_client.torch._ranks.parts import parts_of
 from fedjob_client.torch._ranks.processes import processes
@@ -23,7 +23,7 @@ from tests.unit.client.builders import a_context
 @pytest.fixture(scope="module", autouse=True)
 def _no_rank_is_left():
     yield
-    processes().stop()
+    processes().close()
 
 
 def trained(trainer, gpus, **settings):
@@ -200,7 +200,7 @@ def test_a_rank_that_raises_fails_the_training_with_its_traceback(does, problem,
 
 
 def test_a_rank_that_dies_is_named_and_not_the_one_that_loses_it():
-    with pytest.raises(TrainerError, match="rank 2 was killed by signal 9"):
+    with pytest.raises(ClientError, match="rank 2: its process was killed by signal 9"):
         trained(Failing(a_context(does="die", rank=2)), 3)
     assert not processes().ids
 

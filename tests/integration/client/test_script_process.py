@@ -4,10 +4,12 @@ import subprocess
 import sys
 
 import numpy as np
+import psutil
 import pytest
 
 from fedjob_client import randomness
 from fedjob_client._instrumentation.watched_settings import unread_data
+from fedjob_client._remote.interface import watching_load
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client.errors import Cancelled, ClientError, DataError, SettingsError, TrainerError, end_of_traceback
@@ -115,6 +117,24 @@ def test_a_hang_before_the_loop_is_shown_even_if_it_holds_the_interpreters_lock(
     with pytest.raises(TrainerError, match=r"has not reached script.rounds after .*train.py, line 16") as caught:
         start(edited(before="import ctypes; ctypes.PyDLL(None).system(b'sleep 600')"), startupSeconds=10)
     assert "sleep 600" in end_of_traceback(caught.value)
+
+
+def test_a_cancellation_ends_a_script_that_hangs_while_it_loads(start, tmp_path):
+    ids = tmp_path / "ids"
+    before = f"""import ctypes, subprocess
+worker = subprocess.Popen(["sleep", "600"])
+os.symlink(f"{{os.getpid()}} {{worker.pid}}", {str(ids)!r})
+ctypes.PyDLL(None).sleep(600)"""
+    processes = []
+
+    def watch():
+        if ids.is_symlink():
+            processes.extend(psutil.Process(int(number)) for number in str(ids.readlink()).split())
+            raise Cancelled
+
+    with watching_load(watch), pytest.raises(Cancelled):
+        start(edited(before=before))
+    assert_gone(processes)
 
 
 @pytest.mark.parametrize(

@@ -148,7 +148,7 @@ class MandatedService(MemberService):
     @override
     async def _release_job(self) -> None:
         if self._pod is not None:
-            self._pod.release()
+            self._pod.cancel()
         await super()._release_job()
 
     @override

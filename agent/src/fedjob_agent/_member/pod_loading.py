@@ -1,14 +1,13 @@
-"""Load a member's job without importing its code: a training pod does that, and the member gets stand-ins."""
+"""Load a member's job without importing its code: a training pod does that, and takes the trainer's place."""
 
 import os
-from functools import partial
-from typing import cast
+from typing import Any, cast
 
 import yaml
 from typing_extensions import override
 
+from fedjob_agent._pods.answers import without_names
 from fedjob_agent._pods.kubernetes.launcher import launcher_for
-from fedjob_agent._pods.stand_in import StandIn, ToldMeaning
 from fedjob_agent._pods.training_pod import TrainingPod
 from fedjob_agent._pods.work import take_facts
 from fedjob_client._datasets.offer import offer_of
@@ -24,8 +23,10 @@ from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tasks.training import open_ledgers
 from fedjob_client._training.personal import Store
+from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import ClientContext, Trainer, TrainerFactory
+from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._runtime.gpu_pods import device_in_pod
 from fedjob_protocol.config import ClientConfig, DataConfig
 
@@ -45,11 +46,11 @@ def load_in_pod(config: ClientConfig, settings: Settings, pod: TrainingPod) -> L
     pod.load(_request(config, settings), StoredState(folder))
     try:
         loaded = loader.load(config)
-        loaded.meaning = ToldMeaning(pod)
+        loaded.meaning = _ToldMeaning(pod)
         take_facts(loaded, pod)
         open_ledgers(loaded, may_create=True)
     except BaseException:
-        pod.release()
+        pod.cancel()
         raise
     return loaded
 
@@ -84,7 +85,7 @@ class _MemberLoader(JobLoader):
 
     @override
     def _import_code(self, config: ClientConfig) -> TrainerFactory:
-        return partial(StandIn, self._pod)
+        return lambda: self._pod
 
     @override
     def _state_settings(self, config: ClientConfig, context: ClientContext, layers: Store) -> StateSettings:
@@ -94,4 +95,18 @@ class _MemberLoader(JobLoader):
     def _new_trainer(
         self, config: ClientConfig, store: Store, context: ClientContext, meaning: MeaningTracker
     ) -> Trainer:
-        return cast("Trainer", StandIn(self._pod, context))  # evaluation and prediction are optional
+        if self._pod.facts.needs_survey and context.dataset is None:
+            raise NotSurveyedError("the trainer needs the survey")
+        return cast("Trainer", self._pod)  # `pod_work` calls its `step`, and none of a trainer's methods
+
+
+class _ToldMeaning(MeaningTracker):
+    """Has the classes and the base that the pod's trainer has announced."""
+
+    def __init__(self, pod: TrainingPod) -> None:
+        super().__init__(hides_names=True)
+        self._pod = pod
+
+    @override
+    def announced(self, trainer: Any) -> Meaning | None:
+        return without_names(self._pod.facts.meaning)

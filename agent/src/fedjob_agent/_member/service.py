@@ -23,6 +23,7 @@ from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.outgoing import Outgoing, Proof, TaskKind
 from fedjob_client._program.data_info import data_info
 from fedjob_client._program.service import Service, load_job
+from fedjob_client._remote.interface import watching_load
 from fedjob_client._secure.job import party_of
 from fedjob_client._secure.party import Party
 from fedjob_client._tasks.metrics import MetricsRecorder
@@ -30,7 +31,7 @@ from fedjob_client._tasks.training import admit
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._training.training import announced_examples
-from fedjob_client.errors import ClientError, public_message
+from fedjob_client.errors import Cancelled, ClientError, public_message
 from fedjob_client.settings import Settings
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason
@@ -59,6 +60,8 @@ class MemberService(Service):
         audit_file = settings.state_dir / AUDIT_FILE if settings.state_dir else None
         self._auditor = Auditor(audit_file, mandate_of(settings.site))
         self._job_lock = asyncio.Lock()
+        self._job_to_load: str | None = None
+        """The id of the job whose trainer may go on loading."""
         self._logged_refusal: tuple[str, str] | None = None
         self._final_downloads: dict[ModelOrigin, asyncio.Task[None]] = {}
         """Each download of a final model, until a dismissal has seen its end."""
@@ -99,6 +102,7 @@ class MemberService(Service):
                 self._logged_refusal = asked.job_uid, why
                 _log.error("job %s is refused: %s: %s", asked.job_name, error.reason, printable(str(error)))
             raise self._refused(error, why) from error
+        self._job_to_load = config.job_uid
         async with self._job_lock:
             if self.loaded is not None and self.loaded.config == config:
                 return
@@ -121,6 +125,8 @@ class MemberService(Service):
 
     @override
     async def dismiss(self, notice: Dismissal) -> bool:
+        if notice.job_uid == self._job_to_load:
+            self._job_to_load = None
         is_done = await super().dismiss(notice)
         if is_done and notice.reason != Reason.LATE_JOINER:
             if self.joined is not None and not self.joined.has_sessions:
@@ -131,6 +137,7 @@ class MemberService(Service):
 
     @override
     async def close(self) -> None:
+        self._job_to_load = None
         await self._stop_work()
 
     def _permitted(self, asked: ClientConfig) -> ClientConfig:
@@ -142,9 +149,18 @@ class MemberService(Service):
         return config
 
     async def _loaded_job(self, config: ClientConfig) -> Loaded:
-        """Load a job in a thread; raise `Refusal`."""
+        """Load a job in a thread; raise `Refusal`. A dismissal or another job ends a remote trainer's loading."""
+
+        def watch() -> None:
+            if self._job_to_load != config.job_uid:
+                raise Cancelled("the job has ended at this site")
+
         try:
-            return await asyncio.to_thread(self._load, config)
+            with watching_load(watch):
+                return await asyncio.to_thread(self._load, config)
+        except Cancelled as error:
+            _log.info("job %s is not loaded: %s", config.job_name, error)
+            raise Refusal(ErrorCode.UNAVAILABLE, str(error)) from None
         except ClientError as error:
             _log.error("job %s cannot be loaded: %s: %s", config.job_name, error.reason, error)
             # The message may quote the client's files.

@@ -12,7 +12,6 @@ from typing import Final
 import numpy as np
 
 from fedjob_agent._pods.failures import SEE_LOG, invalid_answer
-from fedjob_agent._pods.stand_in import without_names
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome
 from fedjob_client._policy.policy import SitePolicy
@@ -52,6 +51,7 @@ from fedjob_protocol._numerics.tensors import (
     xxh3_of,
 )
 from fedjob_protocol._records.local_baseline import CONFUSION, ROC, Baseline
+from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
@@ -128,6 +128,14 @@ def evaluation(job: Loaded, site: SitePolicy, task: StepTask, outcome: Outcome, 
         if told.baseline and may_compare
         else None,
     )
+
+
+def without_names(meaning: Meaning | None) -> Meaning | None:
+    """Return a signature as a site may tell it: without the hashes of single classes, which could be guessed."""
+    if meaning is None or meaning.classes is None:
+        return meaning
+    checks = tuple(check[:4] for check in meaning.classes.checks)
+    return meaning.model_copy(update={"classes": meaning.classes.model_copy(update={"tags": None, "checks": checks})})
 
 
 def _baseline(job: Loaded, site: SitePolicy, told: Baseline, *, tells_words: bool) -> Baseline:

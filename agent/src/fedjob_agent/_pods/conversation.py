@@ -3,13 +3,12 @@
 import math
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from pydantic import ValidationError
 
 from fedjob_client._datasets.parameters import first_error
-from fedjob_client._pods.link import FrameError, Link
 from fedjob_client._pods.messages import (
     Cancel,
     Charge,
@@ -25,16 +24,17 @@ from fedjob_client._pods.messages import (
     parse_reply,
 )
 from fedjob_client._pods.state import StoredState
+from fedjob_client._remote.interface import CANCEL_SECONDS, Watch
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import Cancelled, ClientError, RefusedError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.routes import protocol_mismatch
 from fedjob_protocol._numerics.tensors import HALVES_KEY, encode_chunks
+from fedjob_protocol._runtime.link import FrameError, Link
+from fedjob_protocol._steps.api import StepTask
 
 TICK_SECONDS: Final = 0.25
-CANCEL_SECONDS: Final = 60.0
-"""The time for a cancelled step to end, after which its pod is given up."""
 
 
 def _refuse_charge(_examples: int) -> None:
@@ -43,13 +43,45 @@ def _refuse_charge(_examples: int) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Call:
-    """The member's part in a request, while the pod works on it."""
+    """A step, and the member's part in it while the pod works."""
 
-    progress: TrainingProgress = field(default_factory=TrainingProgress)
+    task: StepTask
+    model: LoadedModel | None
+    progress: TrainingProgress
     max_bytes: int = 0
     """The limit for the outcome's payload."""
     charge: Callable[[int], None] = _refuse_charge
     """Writes a training on so many examples to the ledgers, or raises `ClientError`."""
+
+
+class _Ending:
+    """Asks a pod to end a step that was cancelled or may not be charged, and gives the pod up if it does not."""
+
+    def __init__(self, link: Link, watch: Watch) -> None:
+        self._link = link
+        self._watch = watch
+        self.cause: ClientError | Cancelled | None = None
+        self._gives_up_at = math.inf
+
+    def watch(self) -> None:
+        if self.cause is None:
+            self._attempt(self._watch)
+        elif time.monotonic() > self._gives_up_at:
+            raise self.cause
+
+    def charge(self, call: Call, examples: int) -> None:
+        if self.cause is None:  # otherwise the cancellation answers it
+            self._attempt(lambda: call.charge(examples))
+        if self.cause is None:
+            self._link.send(Charged())
+
+    def _attempt(self, function: Callable[[], None]) -> None:
+        try:
+            function()
+        except (ClientError, Cancelled) as error:
+            self.cause = error
+            self._gives_up_at = time.monotonic() + CANCEL_SECONDS
+            self._link.send(Cancel())
 
 
 class Conversation:
@@ -63,10 +95,9 @@ class Conversation:
         """Identifies the model that the pod has."""
         self._initial: Params | None = None
 
-    def load(self, request: Load, archive: bytes, call: Call) -> Outcome:
+    def load(self, request: Load, archive: bytes, watch: Watch) -> Outcome:
         """Give a new pod its state and its job; raise `RefusedError` if its image speaks another version."""
-        while not self._link.wait(TICK_SECONDS):
-            self._tick()
+        self._await_frame(watch)
         try:
             hello = Hello.model_validate_json(self._link.receive())
         except ValidationError as error:
@@ -74,16 +105,39 @@ class Conversation:
         if problem := protocol_mismatch(str(hello.version), hello.release):
             raise RefusedError(f"image: {problem}")
         self._state.send(self._link)
-        self._link.send(request, [archive], len(archive))
-        outcome, _ = self._outcome(call, may_cancel=False)
-        return outcome
+        self._link.send(request, [archive])
+        while True:
+            self._await_frame(watch)
+            match reply := self._reply():
+                case StateFile():
+                    self._state.receive(self._link, reply.name)
+                case Outcome():
+                    self._payload_of(reply, 0)
+                    return reply
+                case _:
+                    raise FrameError(f"it has sent {reply.kind} while it loaded the job")
 
-    def step(self, request: Step, model: LoadedModel | None, call: Call) -> tuple[Outcome, memoryview]:
+    def step(self, call: Call, watch: Watch) -> tuple[Outcome, memoryview]:
         """Return the outcome of a step with its payload, once the state that it has left is stored."""
-        if model is not None:
-            self._send_model(model)
-        self._link.send(request)
-        return self._outcome(call, may_cancel=True)
+        if call.model is not None:
+            self._send_model(call.model)
+        self._link.send(Step(task=call.task, has_model=call.model is not None))
+        ending = _Ending(self._link, watch)
+        while True:
+            self._await_frame(ending.watch)
+            match reply := self._reply():
+                case StateFile():
+                    self._state.receive(self._link, reply.name)
+                case Progress():
+                    call.progress.epoch = reply.epoch
+                    call.progress.metrics = dict(reply.metrics)
+                case Charge():
+                    ending.charge(call, reply.examples)
+                case Outcome():
+                    payload = self._payload_of(reply, call.max_bytes)
+                    if isinstance(ending.cause, ClientError):
+                        raise ending.cause
+                    return reply, payload
 
     def close(self) -> None:
         """Close the link, which ends the pod's program."""
@@ -104,47 +158,19 @@ class Conversation:
         self._model = identity
 
     def _send_arrays(self, about: Model, arrays: Params, metadata: Mapping[str, str]) -> None:
-        blocks = tuple(encode_chunks(arrays, metadata))
-        self._link.send(about, blocks, sum(map(len, blocks)))
+        self._link.send(about, tuple(encode_chunks(arrays, metadata)))
 
-    def _outcome(self, call: Call, *, may_cancel: bool) -> tuple[Outcome, memoryview]:
-        link = self._link
-        gives_up_at = math.inf
-        refusal: ClientError | None = None
+    def _await_frame(self, watch: Watch) -> None:
         while True:
             self._tick()
-            wants_end = refusal is not None or (may_cancel and call.progress.is_cancelled)
-            if wants_end and gives_up_at == math.inf:
-                link.send(Cancel())
-                gives_up_at = time.monotonic() + CANCEL_SECONDS
-            if time.monotonic() > gives_up_at:
-                raise refusal or Cancelled("the training was cancelled, and its pod has not stopped it")
-            if not link.wait(TICK_SECONDS):
-                continue
-            match reply := self._reply():
-                case StateFile():
-                    self._state.receive(link, reply.name)
-                case Progress():
-                    call.progress.epoch = reply.epoch
-                    call.progress.metrics = dict(reply.metrics)
-                case Charge():
-                    if not wants_end:  # otherwise the cancellation answers it
-                        refusal = self._charge(call, reply)
-                case Outcome():
-                    payload = link.payload(call.max_bytes)
-                    self._state.remove(reply.removed)
-                    if refusal is not None:
-                        raise refusal
-                    return reply, payload
+            watch()
+            if self._link.wait(TICK_SECONDS):
+                return
 
-    def _charge(self, call: Call, charge: Charge) -> ClientError | None:
-        """Let a training begin, or return why it may not."""
-        try:
-            call.charge(charge.examples)
-        except ClientError as error:
-            return error
-        self._link.send(Charged())
-        return None
+    def _payload_of(self, outcome: Outcome, max_bytes: int) -> memoryview:
+        payload = self._link.payload(max_bytes)
+        self._state.remove(outcome.removed)
+        return payload
 
     def _reply(self) -> Reply:
         try:

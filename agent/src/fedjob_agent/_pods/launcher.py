@@ -5,7 +5,7 @@ from enum import Enum, auto
 from typing import Protocol, TypeAlias
 
 from fedjob_agent._policy.member_wait import MemberWait
-from fedjob_client._pods.link import Link
+from fedjob_protocol._runtime.link import Link
 
 Watch: TypeAlias = Callable[[MemberWait | None], None]
 """Learns what holds a pod up, or ``None`` while it starts as usual. It raises to stop the wait."""

@@ -8,22 +8,26 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar
+
+from typing_extensions import override
 
 from fedjob_agent._pods.conversation import TICK_SECONDS, Call, Conversation
 from fedjob_agent._pods.failures import crash_error, error_of, invalid_answer
 from fedjob_agent._pods.launcher import Ending, Launcher
 from fedjob_agent._policy.member_wait import MemberWait, is_room_wanted, store_wait
-from fedjob_client._pods.link import FrameError, LinkError
-from fedjob_client._pods.messages import Facts, Load, Outcome, Step
+from fedjob_client._adapter import Adapter
+from fedjob_client._pods.messages import Load, Outcome, PodFacts
 from fedjob_client._pods.state import StoredState
 from fedjob_client._policy.job_code import outline
 from fedjob_client._policy.mandate import Mandate
-from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._remote.interface import LOAD_WATCH, RemoteTrainer, Watch, reload_watch
 from fedjob_client.errors import Cancelled, GpuUnavailableError, RefusedError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.jobs import JobFile, PodWait
+from fedjob_protocol._runtime.link import FrameError, LinkError
 
 MAX_CRASHES: Final = 3
 """The pods that may crash in one step. Those that the cluster removes do not count."""
@@ -41,22 +45,27 @@ Result = TypeVar("Result")
 _log = logging.getLogger(__name__)
 
 
-class TrainingPod:
-    """The pod of one job. Its methods block, and raise `ClientError` or `Cancelled`."""
+class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
+    """The pod of one job, and that job's trainer in the member. Its methods block, and may raise `Cancelled`.
+
+    For a table, images or texts, the member wraps it as usual, and so keeps the survey and the site's rules on rows.
+    """
 
     def __init__(self, mandate: Mandate, launcher: Launcher) -> None:
         assert mandate.pods is not None
         self._mandate = mandate
         self._idle_seconds = mandate.pods.idle_seconds
         self._launcher = launcher
-        self.facts = Facts()
-        """The last word of a pod about its trainer. It stays while there is no pod."""
-        self._job: tuple[Load, StoredState] | None = None
+        self._facts = PodFacts()
+        self._request: Load | None = None
+        self._load_seconds = 0.0
+        self._may_load_seconds = LONGEST_LOAD_SECONDS
+        """A pod that loads for longer gives way to a waiting job."""
         self._conversation: Conversation | None = None
         self._lock = threading.Lock()
         self._timer: threading.Timer | None = None
         self._is_closed = False
-        self._is_released = False
+        self._is_cancelled = False
         self._wait: MemberWait | None = None
         self._loading_since: float | None = None
         self._started_at = 0.0
@@ -65,26 +74,43 @@ class TrainingPod:
 
     def load(self, request: Load, state: StoredState) -> None:
         """Start a pod, and let it load the job."""
-        self._job = (request, state)
-        self._with_pod(lambda _: None, Call())
+        self._request = request
+        self.state = state
+        watch = LOAD_WATCH.get()
+        try:
+            self._with_pod(lambda _: None, watch, watch)
+        except Cancelled:
+            self.cancel()  # no step will come for its place in the queue
+            raise
 
-    def step(self, request: Step, model: LoadedModel | None, call: Call) -> tuple[Outcome, memoryview]:
+    @property
+    @override
+    def facts(self) -> PodFacts:
+        return self._facts
+
+    @override
+    def __adapter__(self) -> Adapter:
+        return replace(super().__adapter__(), keeps_nothing=True)  # only a pod reads the state
+
+    @override
+    def step(self, request: Call, watch: Watch) -> tuple[Outcome, memoryview]:
         """Return the outcome of a step with its payload. If the pod is lost, another repeats the step."""
 
         def ask(conversation: Conversation) -> tuple[Outcome, memoryview]:
-            outcome, payload = conversation.step(request, model, call)
+            request.progress.epoch = 0  # a lost pod may have got further
+            outcome, payload = conversation.step(request, watch)
             self._check_gpu_use(outcome)
-            self.facts = outcome.facts or self.facts
+            self._facts = outcome.facts or self._facts
             return outcome, payload
 
-        outcome, payload = self._with_pod(ask, call)
-        call.progress.check_cancelled()
+        outcome, payload = self._with_pod(ask, watch, reload_watch(watch, self._load_seconds))
+        watch()
         self._check(outcome)
         return outcome, payload
 
-    def release(self) -> None:
-        """Delete the pod as soon as it has no work. This does not block."""
-        self._is_released = True
+    @override
+    def cancel(self) -> None:
+        self._is_cancelled = True
         self._check_after(0)
 
     def close(self) -> None:
@@ -96,28 +122,28 @@ class TrainingPod:
     @property
     def tells_words(self) -> bool:
         """True if texts from the pod may reach the server: the site allows that, or the job has brought no code."""
-        assert self._job is not None
-        request, _ = self._job
+        assert self._request is not None
         scope = self._mandate.analysis
-        return request.report.errors == "message" or not (scope.code or scope.image)
+        return self._request.report.errors == "message" or not (scope.code or scope.image)
 
-    def _with_pod(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
+    def _with_pod(self, ask: Callable[[Conversation], Result], watch: Watch, load_watch: Watch) -> Result:
+        """``watch`` follows the wait for a pod, and ``load_watch`` its loading."""
         with self._lock:
             self._check_after(None)
-            self._is_released = False
+            self._is_cancelled = False
             try:
-                return self._until_answered(ask, call)
+                return self._until_answered(ask, watch, load_watch)
             finally:
                 self._loading_since = None
                 self._tell(None)
                 self._idle_since = time.monotonic()
-                self._check_after(0 if self._is_released else self._seconds_to_check())
+                self._check_after(0 if self._is_cancelled else self._seconds_to_check())
 
-    def _until_answered(self, ask: Callable[[Conversation], Result], call: Call) -> Result:
+    def _until_answered(self, ask: Callable[[Conversation], Result], watch: Watch, load_watch: Watch) -> Result:
         crashes = 0
         while True:
             try:
-                return ask(self._conversation or self._start(call))
+                return ask(self._conversation or self._start(watch, load_watch))
             except LinkError as error:
                 ending = self._launcher.ending()
                 _log.warning("the training pod is lost (%s): %s", ending.name.lower().replace("_", " "), error)
@@ -128,7 +154,7 @@ class TrainingPod:
             except GpuUnavailableError as error:
                 _log.error("the training pod holds a GPU that it does not use, and is replaced: %s", error)
                 self._end()
-                self._pause(call, MemberWait(cause=PodWait.GPU_UNUSED, detail=str(error)))
+                self._pause(watch, MemberWait(cause=PodWait.GPU_UNUSED, detail=str(error)))
             except FrameError as error:
                 self._end()
                 raise invalid_answer(error) from None
@@ -138,24 +164,23 @@ class TrainingPod:
                     self._end()
                 raise
 
-    def _start(self, call: Call) -> Conversation:
-        assert self._job is not None
-        request, state = self._job
+    def _start(self, watch: Watch, load_watch: Watch) -> Conversation:
+        assert self._request is not None
         self._started_at = time.monotonic()
         self._loading_since = None
-        self._watch(call, None)
-        link = self._launcher.connect(partial(self._watch, call))
-        self._loading_since = time.monotonic()
-        self._conversation = conversation = Conversation(link, state, self._tick)
-        outcome = conversation.load(request, self._archive(), call)
+        self._follow(watch, None)
+        link = self._launcher.connect(partial(self._follow, watch))
+        self._loading_since = connected_at = time.monotonic()
+        self._conversation = conversation = Conversation(link, self.state, self._tick)
+        outcome = conversation.load(self._request, self._archive(), load_watch)
         self._check_gpu_use(outcome)
         self._check(outcome)
         if outcome.facts is None:
             raise FrameError("it has loaded the job without describing its trainer")
-        self.facts = outcome.facts
+        self._facts = outcome.facts
         self._loading_since = None
         self._tell(None)
-        call.progress.epoch = 0
+        self._load_seconds = time.monotonic() - connected_at
         _log.info("the training pod is ready after %.1f s", time.monotonic() - self._started_at)
         return conversation
 
@@ -165,11 +190,11 @@ class TrainingPod:
         if failure and failure.reason == Reason.GPU_UNAVAILABLE and self._mandate.analysis.gpus:
             raise GpuUnavailableError(failure.message)
 
-    def _pause(self, call: Call, wait: MemberWait) -> None:
+    def _pause(self, watch: Watch, wait: MemberWait) -> None:
         self._loading_since = None
         ends_at = time.monotonic() + GPU_PAUSE_SECONDS
         while time.monotonic() < ends_at:
-            self._watch(call, wait)
+            self._follow(watch, wait)
             time.sleep(TICK_SECONDS)
 
     def _archive(self) -> bytes:
@@ -188,18 +213,22 @@ class TrainingPod:
         libraries = outline(mandate.folder, code, mandate.config).libraries if code else {}
         raise error_of(outcome.failure, tells_words=self.tells_words, libraries=libraries)
 
-    def _watch(self, call: Call, wait: MemberWait | None) -> None:
+    def _follow(self, watch: Watch, wait: MemberWait | None) -> None:
         """Follow the start of a pod."""
         self._tick()
-        call.progress.check_cancelled()
+        watch()
         self._tell(wait or self._slow_start())
 
     def _tick(self) -> None:
-        if self._is_closed:
-            raise Cancelled("the site's client is stopping")
-        if self._loading_since is not None:
-            hangs = time.monotonic() - self._loading_since > LONGEST_LOAD_SECONDS
-            self._tell(None if hangs else self._slow_start())
+        if self._is_closed or self._is_cancelled:
+            raise Cancelled("the job has ended at this site")
+        if self._loading_since is None:
+            return
+        seconds = time.monotonic() - self._loading_since
+        self._tell(None if seconds > LONGEST_LOAD_SECONDS else self._slow_start())
+        if seconds > self._may_load_seconds and is_room_wanted(self._mandate.folder):
+            self._may_load_seconds *= 2  # so that a loading that is only slow ends at last
+            raise Cancelled(f"the training pod has not loaded the job within {seconds:.0f} s, and gives way to another")
 
     def _slow_start(self) -> MemberWait | None:
         """Return the wait of a pod that nothing holds up. Once it has had to wait, it does so until it is ready."""
@@ -240,7 +269,7 @@ class TrainingPod:
             seconds = self._seconds_to_check()
             is_due = self._is_closed or seconds == 0 or is_room_wanted(self._mandate.folder)
             self._check_after(None if is_due else seconds)
-            if is_due or self._is_released:  # only now, since `release` takes no lock, and its timer may be replaced
+            if is_due or self._is_cancelled:  # only now, since `cancel` takes no lock, and its timer may be replaced
                 self._end()
 
     def _end(self) -> None:

@@ -17,7 +17,7 @@ from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.records import NoisyUpdate
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._pods.messages import Outcome, Step
+from fedjob_client._pods.messages import Outcome
 from fedjob_client._pods.pod_job import NOWHERE
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.answering_site import AnsweringSite
@@ -26,6 +26,7 @@ from fedjob_client._tasks.training import budget_of
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.training import TrainingProgress
 from fedjob_client._training.wrappers import first_preparation, prepare
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._messages.client_api import EvaluationView
@@ -59,11 +60,13 @@ class PodRound(RoundWork):
         prepare(job.trainer, model.preparation)
         self.progress.round = task.round
         receipts: dict[int, Receipt] = {}
-        call = Call(progress=self.progress, max_bytes=answers.largest_update(job, model, self._site))
+        call = Call(
+            task=task, model=model, progress=self.progress, max_bytes=answers.largest_update(job, model, self._site)
+        )
         has_noise = differential(job.config.privacy, PrivacyUnit.RECORD) is not None
         if has_noise:
             call = replace(call, charge=lambda examples: receipts.update({examples: _charge(job, task, examples)}))
-        outcome, payload = _ask(self._pod, job, task, model, call)
+        outcome, payload = _ask(self._pod, job, call)
         update = answers.update_of(job, outcome, payload, model)
         report = job.provenance.added_to(update.report, task.round) if job.provenance else update.report
         report = disclosed(report, job.config.privacy)
@@ -84,8 +87,8 @@ class PodRound(RoundWork):
         preparation = first_preparation(job.trainer, given, task.preparation)
         prepare(job.trainer, preparation)
         limit = self._site.limits.max_model_bytes
-        call = Call(progress=self.progress, max_bytes=limit + MAX_HEADER_BYTES)
-        outcome, payload = _ask(self._pod, job, task, given, call)
+        call = Call(task=task, model=given, progress=self.progress, max_bytes=limit + MAX_HEADER_BYTES)
+        outcome, payload = _ask(self._pod, job, call)
         return answers.initial_model(outcome, payload, preparation)
 
 
@@ -98,13 +101,13 @@ class PodStatistic(StatisticWork):
 
     @override
     def _answering(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> AnsweringSite:
-        return _PodSite(job, self._site, task, model, self._recorder, self._pod, Call(progress=self.progress))
+        return _PodSite(job, self._site, task, model, self._recorder, self._pod, self.progress)
 
 
 @dataclass(frozen=True, slots=True)
 class _PodSite(AnsweringSite):
     pod: TrainingPod
-    call: Call
+    progress: TrainingProgress
 
     @override
     def _evaluation(self) -> EvaluationView:
@@ -114,7 +117,7 @@ class _PodSite(AnsweringSite):
         prepare(job.trainer, self.model.preparation)
         if job.table is not None:
             job.table.check_evaluated_rows()
-        outcome, _ = _ask(self.pod, job, self.task, self.model, self.call)
+        outcome, _ = _ask(self.pod, job, Call(task=self.task, model=self.model, progress=self.progress))
         if outcome.comparison and job.config.keeps_comparison:
             self._keep(outcome.comparison, self.model)
         return answers.evaluation(job, self.policy, self.task, outcome, tells_words=self.pod.tells_words)
@@ -132,10 +135,8 @@ class _PodSite(AnsweringSite):
             _log.warning("round %d: the comparison cannot be stored: %s", self.task.round, error)
 
 
-def _ask(
-    pod: TrainingPod, job: Loaded, task: StepTask, model: LoadedModel | None, call: Call
-) -> tuple[Outcome, memoryview]:
-    answer = pod.step(Step(task=_without_addresses(task), has_model=model is not None), model, call)
+def _ask(pod: TrainingPod, job: Loaded, call: Call) -> tuple[Outcome, memoryview]:
+    answer = pod.step(replace(call, task=_without_addresses(call.task)), call.progress.check_cancelled)
     take_facts(job, pod)
     return answer
 

@@ -1,21 +1,21 @@
-"""Start a Flower app's ``ServerApp`` in a child process, and answer the JSON requests that it sends over a pipe."""
+"""Start a Flower app's ``ServerApp`` in a child process, and answer the JSON requests that it sends."""
 
 import asyncio
 import json
 import os
 import signal
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from multiprocessing import Pipe
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Any, TypeAlias
 
 from fedjob._errors import ProgramError
 from fedjob._local.processes import STOP_SECONDS
+from fedjob_protocol._runtime.child import Child
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
+from fedjob_protocol._runtime.link import LinkError
 from fedjob_protocol._runtime.user import user_variables
 
 Request: TypeAlias = dict[str, Any]
@@ -44,26 +44,20 @@ class ServerProcess:
     ) -> None:
         self._on_initial = on_initial
         self._is_interrupted = False
-        self._connection, child_end = Pipe()
-        with child_end:
-            self._process = subprocess.Popen(  # noqa: S603 - our own program
-                [sys.executable, "-Pu", "-m", "fedjob_client.flower._server_app", str(child_end.fileno()), *run_config],
-                stdin=subprocess.PIPE,
-                stdout=output,
-                pass_fds=[child_end.fileno()],
-                cwd=folder,
-                env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)},
-                start_new_session=True,
-            )
+        self._child = Child(
+            ["fedjob_client.flower._server_app", *run_config],
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            cwd=folder,
+            env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)},
+        )
 
     def receive(self) -> Request:
         """Wait for the next request; raise `AppError` if the app fails instead."""
         try:
-            request: Request = json.loads(self._connection.recv_bytes())
-        except (EOFError, OSError):
-            with suppress(subprocess.TimeoutExpired):
-                self._process.wait(STOP_SECONDS)
-            code = self._process.returncode or 0
+            request: Request = json.loads(self._child.link.receive())
+        except LinkError:
+            code = self._child.exit_code() or 0
             how = f"was killed by signal {-code}" if code < 0 else f"ended early with exit code {code}"
             raise AppError(f"the ServerApp {how}") from None
         if request["kind"] == "error":
@@ -76,42 +70,33 @@ class ServerProcess:
         """Wait until `receive` would return or raise without blocking."""
         loop = asyncio.get_running_loop()
         ready = asyncio.Event()
-        loop.add_reader(self._connection.fileno(), ready.set)
+        loop.add_reader(self._child.link.fileno(), ready.set)
         try:
             await ready.wait()
         finally:
-            loop.remove_reader(self._connection.fileno())
-            os.set_blocking(self._connection.fileno(), True)  # uvloop has made it non-blocking
+            loop.remove_reader(self._child.link.fileno())
+            os.set_blocking(self._child.link.fileno(), True)  # uvloop has made it non-blocking
 
     def answer(self, **fields: Any) -> None:
         """Answer the last request."""
-        with suppress(OSError):  # `receive` reports that the app is gone
-            self._connection.send_bytes(json.dumps(fields).encode())
+        with suppress(LinkError):  # `receive` reports that the app is gone
+            self._child.link.send(json.dumps(fields).encode())
 
     def wait(self) -> None:
         """Wait for the threads and exit handlers of an app that has returned: they may still write files."""
-        self._process.wait()
+        self._child.process.wait()
 
     def interrupt(self) -> None:
         """Make `receive` and `wait` return, from another thread: interrupt the app, and kill it if it goes on."""
         self._is_interrupted = True
-        self._process.send_signal(signal.SIGINT)
-        timer = threading.Timer(STOP_SECONDS, self._kill)
+        self._child.process.send_signal(signal.SIGINT)
+        timer = threading.Timer(STOP_SECONDS, self._child.kill)
         timer.daemon = True
         timer.start()
 
-    def _kill(self) -> None:
-        if not self._connection.closed:  # after `close`, the id may belong to another process
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._process.pid, signal.SIGKILL)
-
     def close(self) -> None:
         """Interrupt the app; after `STOP_SECONDS` kill it, with the processes that it started."""
-        with self._process, self._connection:
-            try:
-                if not self._is_interrupted:
-                    self._process.send_signal(signal.SIGINT)
-                with suppress(subprocess.TimeoutExpired):
-                    self._process.wait(STOP_SECONDS)
-            finally:
-                self._kill()
+        with closing(self._child), suppress(subprocess.TimeoutExpired):
+            if not self._is_interrupted:
+                self._child.process.send_signal(signal.SIGINT)
+            self._child.process.wait(STOP_SECONDS)

@@ -22,7 +22,7 @@ from fedjob_client._datasets.registry import load_dataset
 from fedjob_client._datasets.shared import SharedData, Value
 from fedjob_client.data.dataset import Array as Array  # noqa: PLC0414 - part of this interface
 from fedjob_client.data.dataset import Dataset
-from fedjob_client.errors import ClientError, DataError, TrainerError, _MisuseError, one_line
+from fedjob_client.errors import Cancelled, ClientError, DataError, TrainerError, _MisuseError, one_line
 from fedjob_protocol._numerics.seeds import pass_seed
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES
@@ -267,7 +267,7 @@ def make_trainer(factory: TrainerFactory, context: ClientContext) -> Trainer:
     name = _name_of(factory)
     try:
         trainer = factory(context) if _takes_argument(factory) else factory()
-    except ClientError:
+    except (ClientError, Cancelled):
         raise
     except Exception as error:
         raise TrainerError(f"trainer {name}: its constructor failed: {one_line(error)}") from error

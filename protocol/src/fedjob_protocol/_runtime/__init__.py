@@ -1,6 +1,7 @@
 """The conventions of our processes, and their dealings with the operating system.
 
 Start with `process`: logging, listening and exit codes. `options` declares settings, `lifeline` ends a child with its
-parent, `forkserver` starts many programs quickly, and `system` hides the differences between systems. This folder may
-import messages and settings, but neither `_storage` nor `_http`.
+parent, `forkserver` starts many programs quickly, and `system` hides the differences between systems. `child` runs a
+user's code in a process, and `link` talks to that. This folder may import messages and settings, but neither
+`_storage` nor `_http`.
 """

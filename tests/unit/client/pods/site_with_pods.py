@@ -14,6 +14,7 @@ from fedjob_agent._member import pod_loading
 from fedjob_agent._pods.launcher import Ending
 from fedjob_client._pods import link
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
+from fedjob_protocol._runtime.link import LinkError
 from fedjob_protocol._user_code.archive import digest_of, pack
 from tests.support.waiting import async_wait_until
 from tests.unit.client.federation.approval.hospital import Hospital, an_analysis
@@ -64,7 +65,7 @@ class Processes:
         while self.process.poll() is None:
             try:
                 return link.dial(host, link.TRAINER_PORT, keys)
-            except link.LinkError:
+            except LinkError:
                 time.sleep(0.02)
         raise AssertionError("the pod's program has ended before it listened")
 

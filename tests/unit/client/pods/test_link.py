@@ -6,13 +6,14 @@ from contextlib import closing, suppress
 
 import pytest
 
-from fedjob_agent._pods.conversation import Call, Conversation
+from fedjob_agent._pods.conversation import Conversation
 from fedjob_client._pods import link as links
-from fedjob_client._pods.link import FrameError, LinkError, LinkKeys
+from fedjob_client._pods.link import LinkKeys
 from fedjob_client._pods.messages import Cancel, Hello, StateFile, parse_reply
 from fedjob_client._pods.state import StoredState, WorkingState, write_file
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION
+from fedjob_protocol._runtime.link import FrameError, LinkError
 
 
 def dialled(host, keys):
@@ -55,7 +56,7 @@ def test_a_caller_with_other_keys_gets_nothing_and_does_not_lock_the_member_out(
 
 def test_a_payload_beyond_its_limit_is_not_read(ends):
     member, pod = ends
-    pod.send(Cancel(), [], 1 << 50)
+    pod.stream(Cancel(), [], 1 << 50)
     member.receive()
     with pytest.raises(FrameError, match="the limit is 100"):
         member.payload(100)
@@ -66,7 +67,7 @@ def test_an_image_with_another_protocol_is_refused(ends, tmp_path, offset):
     member, pod = ends
     pod.send(Hello(version=PROTOCOL_VERSION + offset, release="9"))
     with pytest.raises(RefusedError, match=r"image: fedjob 9 \(protocol [13]\) cannot work with fedjob"):
-        Conversation(member, StoredState(tmp_path), lambda: None).load(None, b"", Call())
+        Conversation(member, StoredState(tmp_path), lambda: None).load(None, b"", lambda: None)
 
 
 def contents(folder):
@@ -118,7 +119,7 @@ def test_a_state_passes_from_a_process_through_pods_and_no_pickle_keeps_its_name
 
 def test_a_state_that_would_fill_the_disk_is_not_stored(ends, tmp_path):
     member, pod = ends
-    pod.send(StateFile(name="large"), [], 1 << 50)
+    pod.stream(StateFile(name="large"), [], 1 << 50)
     member.receive()
     with pytest.raises(DataError, match="no room"):
         StoredState(tmp_path).receive(member, "large")

@@ -31,7 +31,7 @@ def fail(error):
     raise error
 
 def send(message, data=b""):
-    LINK.send(message, [data], len(data))
+    LINK.send(message, [data])
     return update()
 
 pod_job.update_for = lambda job, task, *rest: eval(open(MARK).read()) if task.round else real(job, task, *rest)

@@ -22,7 +22,8 @@ from fedjob_agent._pods.kubernetes.documents import ROLE_LABEL
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target, family_of, is_blocked, own_resolver
 from fedjob_agent._pods.kubernetes.probe import PROBE_PORT, ProbeOrder, ProbeResult, Trial
 from fedjob_client._pods.kubernetes.listener import LISTENER_PORT, WORD_BYTES
-from fedjob_client._pods.link import Link, LinkKeys, dial
+from fedjob_client._pods.link import LinkKeys, dial
+from fedjob_protocol._runtime.link import Link
 
 ATTEMPTS: Final = 3
 ATTEMPT_SECONDS: Final = 0.25

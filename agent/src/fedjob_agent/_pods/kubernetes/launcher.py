@@ -43,13 +43,14 @@ from fedjob_agent._pods.kubernetes.isolation import (
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_agent._pods.launcher import Ending, Launcher, Watch
 from fedjob_agent._policy.member_wait import MemberWait
-from fedjob_client._pods.link import TRAINER_PORT, Link, LinkError, LinkKeys, dial
+from fedjob_client._pods.link import TRAINER_PORT, LinkKeys, dial
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
+from fedjob_protocol._runtime.link import Link, LinkError
 from fedjob_protocol.wire import printable
 
 STARTING_PAUSE_SECONDS: Final = 0.1

@@ -13,7 +13,8 @@ from contextlib import closing, suppress
 from typing import Final
 
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target, is_blocked, own_interfaces, own_resolver
-from fedjob_client._pods.link import Link, LinkError, accept
+from fedjob_client._pods.link import accept
+from fedjob_protocol._runtime.link import Link, LinkError
 from fedjob_protocol.wire import Message
 
 PROBE_PORT: Final = 8471

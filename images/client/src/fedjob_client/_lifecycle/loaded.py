@@ -21,6 +21,7 @@ from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.reseeding import reseeded
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
+from fedjob_client._remote.interface import watching_load
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client._training.surveyed import SurveyedTrainer
@@ -86,6 +87,7 @@ class Loaded:
         self._twin: Loaded | None = None
         self._make = make
         self._is_stale = False
+        self._is_script_ended = False
         self.current_trainer: Trainer | None = make()
         """The trainer, which may have failed; ``None`` while a new one is created."""
 
@@ -142,7 +144,9 @@ class Loaded:
             gc.collect()  # memory, also a GPU's, may not be enough for two trainers
             self._is_stale = False
         if self.current_trainer is None:
-            self.current_trainer = self._make()
+            self._is_script_ended = False
+            with watching_load(self._check_script_wanted):
+                self.current_trainer = self._make()
             self.take_initial(self.initial)
         return self.current_trainer
 
@@ -161,9 +165,14 @@ class Loaded:
         return reseeded(self.inner, job_seed) if is_class and not is_kept else nullcontext()
 
     def end_script(self) -> None:
-        """Kill the processes of the job's script, if it has one. A later call would start them again."""
+        """Kill the processes of the job's script, also while it loads. A later call would start them again."""
+        self._is_script_ended = True
         if script := script_of(self.current_trainer):
-            script.processes.kill()
+            script.cancel()
+
+    def _check_script_wanted(self) -> None:
+        if self._is_script_ended:
+            raise Cancelled("the script was ended while it loaded")
 
     def discard_trainer(self) -> None:
         """Let the next call start with a new trainer and the stored state, as after a restart."""

@@ -1,18 +1,14 @@
-"""The connection between a member and its training pod: frames of JSON over mutual TLS, each with optional bytes.
+"""Connect a member and its training pod by a `Link` over mutual TLS.
 
-The member dials, so the pod needs no egress and the agent no port. Each pod has its own throwaway keys. A frame is the
-length of its JSON in 4 bytes, the length of its payload in 8, the JSON, and the payload. Neither end allocates memory
-beyond the limit that it states. One thread at a time may use a link.
+The member dials, so the pod needs no egress and the agent no port. Each pod has its own throwaway keys.
 """
 
-import select
 import socket
 import ssl
-import struct
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -21,9 +17,10 @@ from typing import Final, Self
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from typing_extensions import override
 
+from fedjob_protocol._runtime.link import Link, LinkError, as_link_error
 from fedjob_protocol._runtime.process import utc_now
-from fedjob_protocol.wire import Message
 
 PROGRAM: Final = "fedjob_client._pods.program"
 """The module that a training pod runs with ``python -m``."""
@@ -34,21 +31,10 @@ PEER_VARIABLE: Final = "FEDJOB_LINK_PEER"
 """Environment variable of a pod with the certificate of its member."""
 HOST_VARIABLE: Final = "FEDJOB_LINK_HOST"
 """Environment variable with the pod's address, at which it listens."""
-MAX_JSON_BYTES: Final = 16 << 20
-BLOCK_BYTES: Final = 1 << 20
 HANDSHAKE_SECONDS: Final = 5.0
 STALL_SECONDS: Final = 300.0
 """Longest pause within a frame. Between frames, TCP's keep-alive notices a peer that is gone."""
-_LENGTHS: Final = struct.Struct("!IQ")
 _KEEP_ALIVE: Final = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 6}
-
-
-class LinkError(Exception):
-    """The connection has broken, or could not be made."""
-
-
-class FrameError(Exception):
-    """The peer has sent what the link does not allow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,13 +60,10 @@ class LinkKeys:
         return {OWN_VARIABLE: self.pod.key + self.pod.certificate, PEER_VARIABLE: self.member.certificate}
 
 
-class Link:
-    """One end of the connection. All methods but `close` raise `LinkError`."""
-
+class _TlsLink(Link):
     def __init__(self, connection: ssl.SSLSocket) -> None:
-        self._connection = connection
-        self.unread = 0
-        """The bytes of the last frame's payload that are still to be read."""
+        super().__init__(connection)
+        self._pending = connection.pending
         connection.settimeout(STALL_SECONDS)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -88,71 +71,16 @@ class Link:
             if hasattr(socket, name):
                 connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
-    def send(self, message: Message, payload: Iterable[bytes | memoryview] = (), size: int = 0) -> None:
-        """Send a frame whose payload has ``size`` bytes."""
-        text = message.model_dump_json(by_alias=True).encode()
-        with _as_link_error():
-            self._connection.sendall(_LENGTHS.pack(len(text), size) + text)
-        for block in payload:
-            with _as_link_error():
-                self._connection.sendall(block)
-
-    def wait(self, seconds: float | None, other: socket.socket | None = None) -> bool:
-        """Return whether a frame or the end has arrived within some time. Data on ``other`` end the wait too."""
-        with _as_link_error():
-            if self._connection.pending():
-                return True
-            watched = [self._connection] if other is None else [self._connection, other]
-            readable, _, _ = select.select(watched, [], [], seconds)
-        return self._connection in readable
-
-    def receive(self) -> bytes:
-        """Return the JSON of the next frame; raise `FrameError` if it is too long, or a payload was not expected."""
-        if self.unread:
-            raise FrameError(f"a message has {self.unread} bytes that it does not need")
-        length, size = _LENGTHS.unpack(self._exactly(_LENGTHS.size))
-        if length > MAX_JSON_BYTES:
-            raise FrameError(f"a message has {length} bytes, the limit is {MAX_JSON_BYTES}")
-        text = bytes(self._exactly(length))
-        self.unread = size
-        return text
-
-    def payload(self, most: int) -> memoryview:
-        """Return the payload of the last frame; raise `FrameError` if it has more than ``most`` bytes."""
-        if self.unread > most:
-            raise FrameError(f"a message has {self.unread} bytes, the limit is {most}")
-        size = self.unread
-        self.unread = 0
-        return self._exactly(size)
-
-    def payload_blocks(self) -> Iterator[memoryview]:
-        """Yield the payload of the last frame, without holding all of it."""
-        while size := min(self.unread, BLOCK_BYTES):
-            self.unread -= size
-            yield self._exactly(size)
-
-    def close(self) -> None:
-        """End the connection, which ends the pod's program."""
-        with suppress(OSError):
-            self._connection.close()
-
-    def _exactly(self, size: int) -> memoryview:
-        buffer = memoryview(bytearray(size))
-        filled = 0
-        with _as_link_error():
-            while filled < size:
-                count = self._connection.recv_into(buffer[filled:], min(size - filled, BLOCK_BYTES))
-                if not count:
-                    raise LinkError("the other end has closed the connection")
-                filled += count
-        return buffer
+    @override
+    def wait(self, seconds: float | None, *others: socket.socket) -> bool:
+        return self._pending() > 0 or super().wait(seconds, *others)  # TLS may have read more than a frame
 
 
 def dial(host: str, port: int, keys: LinkKeys) -> Link:
     """Connect to a pod; raise `LinkError` if it does not listen yet, or has other keys."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, keys.member.key + keys.member.certificate, keys.pod.certificate)
-    with _as_link_error(), socket.create_connection((host, port), HANDSHAKE_SECONDS) as plain:
-        return Link(context.wrap_socket(plain))
+    with as_link_error(), socket.create_connection((host, port), HANDSHAKE_SECONDS) as plain:
+        return _TlsLink(context.wrap_socket(plain))
 
 
 def accept(environment: Mapping[str, str], port: int, seconds: float) -> Link:
@@ -162,23 +90,15 @@ def accept(environment: Mapping[str, str], port: int, seconds: float) -> Link:
     host = environment[HOST_VARIABLE]
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     gives_up_at = time.monotonic() + seconds
-    with _as_link_error(), socket.create_server((host, port), family=family) as server:
+    with as_link_error(), socket.create_server((host, port), family=family) as server:
         while (left := gives_up_at - time.monotonic()) > 0:
             server.settimeout(left)
             with suppress(OSError):
                 plain, _ = server.accept()
                 with plain:
                     plain.settimeout(HANDSHAKE_SECONDS)
-                    return Link(context.wrap_socket(plain, server_side=True))
+                    return _TlsLink(context.wrap_socket(plain, server_side=True))
     raise LinkError(f"the site's agent has not connected within {seconds:g} s")
-
-
-@contextmanager
-def _as_link_error() -> Iterator[None]:
-    try:
-        yield
-    except (OSError, ValueError) as error:  # the second is for a closed socket
-        raise LinkError(str(error) or type(error).__name__) from error
 
 
 def _context(protocol: "ssl._SSLMethod", own: str, peer: str) -> ssl.SSLContext:

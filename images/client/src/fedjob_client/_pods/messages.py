@@ -17,8 +17,8 @@ from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._datasets.offer import Offer
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.policy import Reported
+from fedjob_client._remote.interface import Count, Facts
 from fedjob_protocol._messages.client_api import EvaluationView
-from fedjob_protocol._numerics.tensors import MAX_TENSORS
 from fedjob_protocol._records.model_signature import Meaning
 from fedjob_protocol._records.provenance import Provenance
 from fedjob_protocol._steps.api import StepTask
@@ -30,7 +30,6 @@ from fedjob_protocol.wire import MAX_MESSAGE, Answer, Lines, Message, Metrics, N
 MAX_STATE_FILES: Final = 10_000
 MAX_MISSING: Final = 100
 
-Count = Annotated[int, Field(ge=0, le=2**63 - 1)]
 FileName = Annotated[str, Field(min_length=1, max_length=1024)]
 
 
@@ -117,20 +116,16 @@ class Charge(Answer):
     examples: Count
 
 
-class Facts(Answer):
+class PodFacts(Facts):
     """All that the member knows of the job's trainer."""
 
     needs_survey: bool = False
     """True if the trainer reads a table, images or texts, which the sites compare first."""
-    examples: Count | None = None
     backend: Literal["cpu", "gpu"] = "cpu"
     columns: CsvColumns | None = None
     meaning: Meaning | None = None
     provenance: Provenance = Provenance()
     """The fingerprints of the code."""
-    halves: dict[str, Literal["BF16", "F16"]] = Field(default={}, max_length=MAX_TENSORS)
-    only_reads: tuple[Literal["train", "evaluate"], ...] = Field(default=(), max_length=2)
-    """The methods that may get `halves` in 16 bits."""
 
 
 class Failure(Answer):
@@ -150,7 +145,7 @@ class Outcome(Answer):
     """The end of a `Load` or a `Step`. After a round, the payload is the update."""
 
     kind: Literal["outcome"] = "outcome"
-    facts: Facts | None = None
+    facts: PodFacts | None = None
     """Absent if there is no trainer."""
     removed: tuple[FileName, ...] = Field(default=(), max_length=MAX_STATE_FILES)
     """The state files that are gone."""

@@ -17,7 +17,7 @@ from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
-from fedjob_client._pods.messages import Facts, Load, Outcome
+from fedjob_client._pods.messages import Load, Outcome, PodFacts
 from fedjob_client._policy.job_code import code_files, outline, write_files
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.answering_site import evaluate_for
@@ -72,7 +72,7 @@ class PodJob:
         self._charge = charge
         self._site = SitePolicy()
         self._loaded: Loaded | None = None
-        self._facts: Facts | None = None
+        self._facts: PodFacts | None = None
         self.arrivals = root / "_state"
         """The folder for the state's files, which come before the job."""
 
@@ -114,7 +114,7 @@ class PodJob:
         self._facts = _facts_of(job)
         return answered
 
-    def facts(self) -> Facts | None:
+    def facts(self) -> PodFacts | None:
         """Describe the trainer as its last successful call has left it."""
         return self._facts
 
@@ -150,11 +150,11 @@ def _data_of(request: Load) -> DataConfig:
     return OfferedData.model_construct(**fields, offer=offer) if offer else DataConfig.model_construct(**fields)
 
 
-def _facts_of(job: Loaded) -> Facts:
+def _facts_of(job: Loaded) -> PodFacts:
     trainer = job.trainer
     order = job.context.column_order
     adapter = adapter_of(trainer)
-    return Facts.model_validate(
+    return PodFacts.model_validate(
         {
             "needs_survey": table_of(trainer) is not None,
             "examples": announced_examples(trainer),

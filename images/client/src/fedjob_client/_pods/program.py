@@ -6,9 +6,10 @@ import signal
 from pathlib import Path
 from typing import Final, NoReturn
 
-from fedjob_client._pods.link import OWN_VARIABLE, PROGRAM, TRAINER_PORT, LinkError, accept
+from fedjob_client._pods.link import OWN_VARIABLE, PROGRAM, TRAINER_PORT, accept
 from fedjob_client.settings import prepare_environment
 from fedjob_protocol._runtime.garbage import collector_paused
+from fedjob_protocol._runtime.link import LinkError
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, log_to_stderr
 from fedjob_protocol._runtime.user import user_variables
 

@@ -15,7 +15,6 @@ from typing_extensions import override
 from fedjob_client._datasets.parameters import first_error
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.mechanism import Mechanism
-from fedjob_client._pods.link import Link
 from fedjob_client._pods.messages import (
     MAX_MISSING,
     Cancel,
@@ -43,6 +42,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._privacy.settings import Spending
+from fedjob_protocol._runtime.link import Link
 from fedjob_protocol._tables.preparation import preparation_of
 from fedjob_protocol.wire import MAX_MESSAGE
 
@@ -135,7 +135,7 @@ class Server:
         assert self._state is not None
         removed = self._state.send_changes(self._link)
         outcome = result.outcome.model_copy(update={"facts": self._job.facts(), "removed": removed})
-        self._link.send(outcome, result.blocks, sum(map(len, result.blocks)))
+        self._link.send(outcome, result.blocks)
 
     def _attend(self, future: "Future[Answered | TrainerFailed]") -> None:
         """Pass on progress, charges and a cancellation until the work has ended."""

@@ -11,10 +11,10 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final, TypeAlias
 
-from fedjob_client._pods.link import BLOCK_BYTES, FrameError, Link
 from fedjob_client._pods.messages import MAX_STATE_FILES, StateFile
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import quote
+from fedjob_protocol._runtime.link import BLOCK_BYTES, FrameError, Link
 from fedjob_protocol._storage.durable import sync_folder, write_durably
 
 SUFFIX: Final = ".pod"
@@ -139,7 +139,7 @@ def _files_in(folder: Path) -> dict[str, Path]:
 def _send_file(link: Link, name: str, file: Path) -> None:
     with file.open("rb") as stream:
         size = os.fstat(stream.fileno()).st_size
-        link.send(StateFile(name=name), _exactly(iter(partial(stream.read, BLOCK_BYTES), b""), size), size)
+        link.stream(StateFile(name=name), _exactly(iter(partial(stream.read, BLOCK_BYTES), b""), size), size)
 
 
 def _exactly(blocks: Iterator[bytes], size: int) -> Iterator[bytes]:

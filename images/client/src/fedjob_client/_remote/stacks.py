@@ -1,10 +1,12 @@
-"""Show a script's own frames, for an exception and for a process that hangs or has crashed.
+"""Show the user's own frames, for an exception and for a process that hangs or has crashed.
 
 In the last two cases no Python code can answer. So `faulthandler` writes the stack to a pipe, and the client reads it.
 """
 
+import os
 import re
 from collections.abc import Iterable, Sequence
+from multiprocessing.connection import wait
 from pathlib import Path
 from traceback import FrameSummary, format_list
 from typing import Final
@@ -12,12 +14,19 @@ from typing import Final
 from fedjob_client.errors import _is_users, _our_folders
 from fedjob_protocol._user_code.workspace import with_users_paths
 
+STACK_SECONDS: Final = 0.3
+"""The wait for the beginning of a stack. A tenth of it without further text counts as its end."""
 _DUMPED_FRAME: Final = re.compile(r'File "(.*)", line (\d+) in (.*)')
 
 
-def dumped_frames(dump: str) -> list[FrameSummary]:
-    """Return the script's frames in the last stack that `faulthandler` has written, the outermost first."""
-    _, _, last_stack = dump.rpartition("most recent call first")
+def read_stack(pipe: int) -> list[FrameSummary]:
+    """Return the user's frames in the last stack that `faulthandler` has written to a pipe, the outermost first."""
+    dump = b""
+    seconds = STACK_SECONDS
+    while wait([pipe], seconds) and (part := os.read(pipe, 1 << 16)):
+        dump += part
+        seconds = STACK_SECONDS / 10
+    _, _, last_stack = dump.decode(errors="replace").rpartition("most recent call first")
     frames = [FrameSummary(file, int(line), name) for file, line, name in _DUMPED_FRAME.findall(last_stack)]
     return script_frames(reversed(frames))
 

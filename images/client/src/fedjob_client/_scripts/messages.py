@@ -1,4 +1,4 @@
-"""The messages between a client and the processes of its script, and the connection that carries them.
+"""The messages between a client and the processes of its script.
 
 A process reads its `Launch` from the environment, and sends `Ready` when the script reaches its loop. It then answers
 each request with one message, which may be a `Failure`. Under ``torchrunProcesses`` there are several ranks; all get
@@ -6,17 +6,12 @@ every request, and the results of rank 0 count. Messages hold no objects of PyTo
 """
 
 import base64
-import copyreg
 import pickle
-import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
-import numpy as np
-
-from fedjob_client._remote.shared_memory import Bytes, reduced
-from fedjob_client.errors import ClientError
+from fedjob_client._remote.shared_memory import Bytes
 from fedjob_client.trainer import ClientContext, Params
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._records.model_signature import FrozenSketch
@@ -24,9 +19,6 @@ from fedjob_protocol._runtime.environment import SCRIPT_VARIABLE
 from fedjob_protocol._runtime.heap import LARGE_BYTES
 from fedjob_protocol._runtime.long_variables import as_variables, long_variable
 from fedjob_protocol._tables.csv_columns import CsvColumns
-
-START: Final = "start"
-"""The client's first message: the process can no longer be orphaned, and may run the script."""
 
 KeptStates: TypeAlias = dict[str, bytes]
 """The pickled states of one rank's ``keep``, under names such as ``keep[0] (Adam)``."""
@@ -50,10 +42,8 @@ class Launch:
     """True with differential privacy, under which no values that may come from the data are compared."""
     rank: int = 0
     ranks: int | None = None
-    channel: int = -1
+    step_pipe: int | None = None
     """This field and the following ones are inherited descriptors."""
-    stack_pipe: int = -1
-    step_pipe: int = -1
     shared_memory: int | None = None
     store_socket: int | None = None
     """For rank 0: the listening socket at which the ranks meet."""
@@ -146,9 +136,9 @@ class StepRequest:
     params: Params
     training: dict[str, Any] | None
     """The fields of the `TrainConfig`; ``None`` for an evaluation."""
-    kept: KeptStates
+    kept: KeptStates = field(default_factory=dict)
     """Empty before the first training."""
-    columns: tuple[str, ...]
+    columns: tuple[str, ...] = ()
     room: Bytes | None = None
     """Shared memory for the result of a training."""
     reference: Params | None = None
@@ -176,50 +166,3 @@ class StepResult:
     change: Change = field(default_factory=Change)
     kept: KeptStates = field(default_factory=dict)
     training_reads: frozenset[str] = frozenset()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Failure:
-    """The script cannot go on."""
-
-    kind: type[ClientError]
-    message: str
-    public: str | None = None
-    """A message that cannot quote the data, if there is one."""
-    type_name: str
-    traceback: str
-    missing_module: str | None = None
-
-
-class Channel:
-    """One end of a pair of sockets. Arrays are shared or streamed, so that a message is never in memory twice."""
-
-    def __init__(self, connection: socket.socket) -> None:
-        self._socket = connection
-        self._reader = connection.makefile("rb")
-
-    def fileno(self) -> int:
-        """Return the descriptor."""
-        return self._socket.fileno()
-
-    def send(self, message: object) -> None:
-        """Send a message; raise `OSError` if the other side is gone."""
-        pickler = pickle.Pickler(self, pickle.HIGHEST_PROTOCOL)
-        pickler.dispatch_table = {**copyreg.dispatch_table, np.ndarray: reduced}
-        pickler.dump(message)
-
-    def write(self, data: Any, /) -> None:
-        """Send a part of a pickle, which may be an array in Fortran's order."""
-        self._socket.sendall(pickle.PickleBuffer(data).raw())
-
-    def receive(self) -> Any:
-        """Wait for a message; raise `EOFError` if the other side is gone."""
-        try:
-            return pickle.load(self._reader)  # noqa: S301 - from a parent or child with the same rights
-        except (OSError, pickle.UnpicklingError) as error:
-            raise EOFError from error
-
-    def close(self) -> None:
-        """Close this end."""
-        self._reader.close()
-        self._socket.close()

@@ -30,10 +30,13 @@ def open_step_pipe() -> tuple[int, int]:
 class PipedMeter(StepMeter):
     """The meter in the script's process."""
 
-    descriptor: int
+    descriptor: int | None
+    """Only the first rank has one."""
 
     @override
     def publish(self) -> None:
+        if self.descriptor is None:
+            return
         loss = math.nan if self.loss is None else self.loss
         with suppress(OSError):
             os.write(self.descriptor, _RECORD.pack(self.step, self.planned_steps or 0, loss))

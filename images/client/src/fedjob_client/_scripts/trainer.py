@@ -11,16 +11,17 @@ import time
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from typing_extensions import override
 
-from fedjob_client._adapter import METHODS, Adapted, Adapter
+from fedjob_client._adapter import METHODS, Adapter
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._remote import shared_memory
+from fedjob_client._remote.children import Children, RemoteError
+from fedjob_client._remote.interface import LOAD_WATCH, Facts, RemoteTrainer, Watch, patient, reload_watch, unwatched
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._scripts.messages import (
     CARRIED,
@@ -33,9 +34,9 @@ from fedjob_client._scripts.messages import (
     StepRequest,
     StepResult,
 )
-from fedjob_client._scripts.process import ScriptError, ScriptProcesses
+from fedjob_client._scripts.process import start_script
+from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.errors import (
-    Cancelled,
     DataError,
     ScriptFaultError,
     SettingsError,
@@ -100,11 +101,11 @@ def check_script_job(config: ClientConfig) -> None:
             raise SettingsError(f"trainer {config.trainer} is a script, so {problem}")
 
 
-class ScriptTrainer(Adapted, Stateful):
+class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]]], Stateful):
     """Starts a script, and waits until it has reached its loop.
 
-    It has no ``num_examples``. That is first known after a training, and announcing it from then on would give the
-    job another limit of weights after a restart.
+    Its facts have no number of examples. That is first known after a training, and announcing it from then on would
+    give the job another limit of weights after a restart.
 
     Args:
         config: The job, with the data as this client reads them.
@@ -117,12 +118,15 @@ class ScriptTrainer(Adapted, Stateful):
         self._find_file = find_file
         self._context = context
         self._ranks = config.torchrun_processes or 1
-        self._kept: dict[str, list[bytes]] = {}
+        self.state = {}
         """For each object of ``keep``, its state at each rank."""
         self.initial: Params | None = None
         """The job's model of round 0, for a script whose reference it is."""
         self.num_test_examples: int | None = None
-        self._start()
+        self.processes = Children("the script's process")
+        self._step_reader, self._step_writer = open_step_pipe()
+        weakref.finalize(self, _close, self.processes, self._step_reader, self._step_writer)
+        self._start(LOAD_WATCH.get())
         if config.role is Role.EVALUATOR and not self.ready.can_evaluate:
             self.processes.close()
             raise ScriptFaultError(CANNOT_EVALUATE)
@@ -137,32 +141,27 @@ class ScriptTrainer(Adapted, Stateful):
 
     def save_pretrained(self, params: Params, folder: str) -> None:
         """Let a script with one process write a model as a folder for transformers."""
-        self._ask([SavePretrained(params=params, folder=folder)], lambda: None)
+        self._ask([SavePretrained(params=params, folder=folder)], unwatched)
 
     def train(self, params: Params, config: TrainConfig) -> Update:
         """Run the body of the script's loop once."""
         names = (*TrainingConfig.model_fields, "round", "correction")
         training = {name: object.__getattribute__(config, name) for name in names}  # without counting as read
         meter = meter_of(config)
-        check_cancelled = self._cancelling(config.check_cancelled)
+        # Ending the script loses its caches, so a cancelled round may go on for as long as a new start would take.
+        check_cancelled = patient(config.check_cancelled, self._startup_seconds)
+        self._revive(reload_watch(config.check_cancelled, self._startup_seconds))
 
         def watch() -> None:
             check_cancelled()
-            self.processes.read_steps(meter)
+            read_steps(self._step_reader, meter)
 
-        results = self._step(config.round, params, training, watch)
-        self.processes.read_steps(meter)  # leaves no record for the next training
+        try:
+            first = self.step(StepRequest(round=config.round, params=params, training=training), watch)
+        finally:
+            read_steps(self._step_reader, meter)  # leaves no record for the next training
         config.check_cancelled()
-        first = results[0]
-        if first.num_examples and any(result.change.checksum != first.change.checksum for result in results):
-            self.processes.close()
-            raise _MisuseError(
-                "the script's processes have different weights after a round, so the work of all but one would be "
-                "lost; train through DistributedDataParallel, or remove torchrunProcesses"
-            )
         reads_of(config).update(first.training_reads)
-        kept_names = dict.fromkeys(name for result in results for name in result.kept)
-        self._kept = {name: _stored_once([result.kept.get(name, b"") for result in results]) for name in kept_names}
         change = first.change
         return Update(
             delta=change.delta, num_examples=first.num_examples, metrics=first.metrics, step_sizes=change.step_sizes
@@ -172,15 +171,50 @@ class ScriptTrainer(Adapted, Stateful):
         """Call the script's ``evaluate``."""
         if not self.ready.can_evaluate:
             raise ScriptFaultError(CANNOT_EVALUATE)
-        first, *_ = self._step(config.round, params, None, self._noting("finished its evaluation"))
+        request = StepRequest(round=config.round, params=params, training=None)
+        first = self.step(request, self._noting("finished its evaluation"))
         if not first.num_examples:
             raise DataError("evaluation: there are no held-out examples")
         self.num_test_examples = first.num_examples
         return first.metrics
 
+    @property
+    @override
+    def facts(self) -> Facts:
+        observed = self.observed
+        known_device = "cpu" if observed.gpu_problem else None
+        # A new process has the types of the start, so others cannot be relied on.
+        halves = observed.halves if observed.halves == self.ready.observed.halves else {}
+        return Facts.model_construct(
+            backend="gpu" if observed.is_on_gpu else known_device, halves=halves, only_reads=METHODS
+        )
+
+    @override
+    def step(self, request: StepRequest, watch: Watch) -> StepResult:
+        """Give each rank the request with its state, and return the result of the first."""
+        self._revive()
+        order = self._context.column_order
+        data_bytes = sum(array.nbytes for array in request.params.values())
+        request = replace(
+            request,
+            columns=order.wanted if order else (),
+            room=shared_memory.room_for(data_bytes, len(request.params)) if request.training else None,
+            reference=self._reference(),
+        )
+        kept_by_rank = [{name: states[rank] for name, states in self.state.items()} for rank in range(self._ranks)]
+        results: list[StepResult] = self._ask([replace(request, kept=kept) for kept in kept_by_rank], watch)
+        self._note(results[0].observed)
+        if request.training:
+            self._keep(results)
+        return results[0]
+
+    @override
+    def cancel(self) -> None:
+        self.processes.kill()
+
     @override
     def state_dict(self) -> Mapping[str, Any]:
-        return self._kept
+        return self.state
 
     @override
     def load_state_dict(self, state: dict[str, Any]) -> None:
@@ -189,19 +223,12 @@ class ScriptTrainer(Adapted, Stateful):
             raise TrainerError(f"it has {names}, but the script keeps {list(self.ready.kept_names)}")
         if any(len(states) != self._ranks for states in state.values()):
             raise TrainerError("it was stored with another torchrunProcesses")
-        self._kept = state
+        self.state = state
 
     @property
     def class_to_idx(self) -> dict[str, int] | None:
         """The numbering that the script has declared."""
         return self.ready.class_to_idx
-
-    @property
-    def backend(self) -> str | None:
-        """The device of the script's model: ``cpu`` or ``gpu``; ``None`` if the script may still use a GPU."""
-        if self.observed.is_on_gpu:
-            return "gpu"
-        return "cpu" if self.observed.gpu_problem else None
 
     @property
     def device_problem(self) -> str | None:
@@ -219,17 +246,15 @@ class ScriptTrainer(Adapted, Stateful):
     @override
     def __adapter__(self) -> Adapter:
         model = self.ready.model
-        halves = self.observed.halves
-        return Adapter(
-            only_reads=METHODS,
-            # A new process has the types of the start, so others cannot be relied on.
-            halves=halves if halves == self.ready.observed.halves else {},
+        return replace(
+            super().__adapter__(),
             learned_tensors=lambda: model.learned,
             frozen=lambda: model.frozen,
             has_personal_output=lambda: model.has_personal_output,
         )
 
-    def _start(self) -> None:
+    def _start(self, watch: Watch = unwatched) -> None:
+        self.processes.close()
         config = self._config
         file = self._find_file()
         launch = Launch(
@@ -239,13 +264,13 @@ class ScriptTrainer(Adapted, Stateful):
             has_origin=config.has_origin,
             is_private=differential(config.privacy, PrivacyUnit.CLIENT) is not None,
             ranks=config.torchrun_processes,
+            step_pipe=self._step_writer,
             shared_memory=shared_memory.create(),
         )
         began = time.monotonic()
-        self.processes = ScriptProcesses([str(file), *config.args], launch)
-        weakref.finalize(self, self.processes.close)
+        start_script(self.processes, [str(file), *config.args], launch)
         limit_seconds = STARTUP_SHARE * (config.startup_seconds or math.inf)
-        self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds))[0]
+        self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds, watch))[0]
         self._has_loaded = False
         """True once the process has got a model from the job."""
         self._startup_seconds = time.monotonic() - began
@@ -254,39 +279,43 @@ class ScriptTrainer(Adapted, Stateful):
     def _initial(self, saved: Params | None) -> Params:
         facts = self.ready.model
         if saved is None and self._has_loaded and not facts.keeps_initial:
-            self.processes.close()
             self._start()
         room = shared_memory.room_for(facts.data_bytes, facts.tensors) if saved is None else None
-        answers: list[Params] = self._ask([Initialize(saved=saved, room=room)] * self._ranks, lambda: None)
+        answers: list[Params] = self._ask([Initialize(saved=saved, room=room)] * self._ranks, unwatched)
         return answers[0]
 
-    def _step(
-        self, number: int, params: Params, training: dict[str, Any] | None, watch: Callable[[], None]
-    ) -> list[StepResult]:
-        order = self._context.column_order
-        columns = order.wanted if order else ()
-        data_bytes = sum(array.nbytes for array in params.values())
-        room = shared_memory.room_for(data_bytes, len(params)) if training else None
-        request = partial(StepRequest, round=number, params=params, training=training, columns=columns, room=room)
-        kept_by_rank = [{name: states[rank] for name, states in self._kept.items()} for rank in range(self._ranks)]
-        results: list[StepResult] = self._ask([request(kept=kept) for kept in kept_by_rank], watch)
-        self._note(results[0].observed)
-        return results
-
-    def _ask(self, requests: Sequence[object], watch: Callable[[], None]) -> list[Any]:
+    def _revive(self, watch: Watch = unwatched) -> None:
         if not self.processes.are_alive:
             _log.warning("starting the script again, since its process has ended")
+            self._start(watch)
+
+    def _reference(self) -> Params | None:
+        """Return the job's initial model for the first step of a process that has it as its reference."""
+        description = self.ready.model.description
+        if self._has_loaded or not (description and description.is_reference):
+            return None
+        if self.initial is None:
+            raise ScriptFaultError(NO_REFERENCE)
+        return self.initial
+
+    def _keep(self, results: Sequence[StepResult]) -> None:
+        first = results[0]
+        if first.num_examples and any(result.change.checksum != first.change.checksum for result in results):
             self.processes.close()
-            self._start()
-        if not self._has_loaded and (description := self.ready.model.description) and description.is_reference:
-            if self.initial is None and isinstance(requests[0], StepRequest):
-                raise ScriptFaultError(NO_REFERENCE)
-            requests = [replace(r, reference=self.initial) if isinstance(r, StepRequest) else r for r in requests]
+            raise _MisuseError(
+                "the script's processes have different weights after a round, so the work of all but one would be "
+                "lost; train through DistributedDataParallel, or remove torchrunProcesses"
+            )
+        kept_names = dict.fromkeys(name for result in results for name in result.kept)
+        self.state = {name: _stored_once([result.kept.get(name, b"") for result in results]) for name in kept_names}
+
+    def _ask(self, requests: Sequence[object], watch: Watch) -> list[Any]:
+        self._revive()
         self._has_loaded |= not isinstance(requests[0], Initialize)
         self.processes.send(requests)
         return self._answers(watch)
 
-    def _answers(self, watch: Callable[[], None]) -> list[Any]:
+    def _answers(self, watch: Watch) -> list[Any]:
         try:
             return self.processes.answers(watch)
         except BaseException as error:
@@ -305,32 +334,14 @@ class ScriptTrainer(Adapted, Stateful):
         if self._context.column_order and observed.columns:
             self._context.column_order.found = observed.columns
 
-    def _cancelling(self, check_cancelled: Callable[[], None]) -> Callable[[], None]:
-        """Return a watch that gives up a cancelled round.
-
-        A loop cannot be interrupted without ending the script, which loses its caches. So the round may go on for as
-        long as a new start would take.
-        """
-        give_up_at = math.inf
-
-        def watch() -> None:
-            nonlocal give_up_at
-            try:
-                check_cancelled()
-            except Cancelled:
-                give_up_at = min(give_up_at, time.monotonic() + self._startup_seconds)
-                if time.monotonic() >= give_up_at:
-                    raise
-
-        return watch
-
-    def _noting(self, goal: str, limit_seconds: float = math.inf) -> Callable[[], None]:
+    def _noting(self, goal: str, limit_seconds: float = math.inf, outer: Watch = unwatched) -> Watch:
         """Return a watch that logs where a slow script is, and raises `TrainerError` at the limit of its start."""
         began = time.monotonic()
         next_note_seconds = FIRST_NOTE_SECONDS
 
         def watch() -> None:
             nonlocal next_note_seconds
+            outer()
             seconds = time.monotonic() - began
             if seconds < min(next_note_seconds, limit_seconds):
                 return
@@ -339,10 +350,16 @@ class ScriptTrainer(Adapted, Stateful):
             problem = f"the script has not {goal} after {seconds:.0f} s{place}"
             if seconds >= limit_seconds:
                 remedy = "if it needs longer, raise spec.startupDeadlineSeconds"
-                raise _MisuseError(f"{problem}; {remedy}") from ScriptError(f"it is here:\n{stack}")
+                raise _MisuseError(f"{problem}; {remedy}") from RemoteError(f"it is here:\n{stack}")
             _log.info("%s. It is here:\n%s", problem, stack)
 
         return watch
+
+
+def _close(processes: Children, *descriptors: int) -> None:
+    processes.close()
+    for descriptor in descriptors:
+        os.close(descriptor)
 
 
 def _stored_once(states: list[bytes]) -> list[bytes]:

@@ -11,10 +11,9 @@ experiment trackers are mocks, and connections and subprocesses are refused.
 import gc
 import logging
 import os
-import pickle
-import select
 import shutil
 import signal
+import socket
 import sys
 import time
 import warnings
@@ -27,6 +26,8 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, TypeVar
 from unittest.mock import MagicMock, patch
 
+from fedjob_client._remote import pickles
+from fedjob_protocol._runtime.link import Link, LinkError
 from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 
 T = TypeVar("T")
@@ -76,28 +77,26 @@ def call(function: Callable[[], T], holders: Iterable[object] = ()) -> T:
         raise ScratchError(FLOWER_NEEDS_FORK)
     with TemporaryDirectory(prefix="fedjob-probe-", ignore_cleanup_errors=True) as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # about a fork with threads; strategies cannot be pickled for a new process
-        reading, writing = os.pipe()
+        ours, theirs = map(Link, socket.socketpair())
         if (child := os.fork()) == 0:
             try:
                 signal.signal(signal.SIGALRM, signal.SIG_DFL)
                 signal.alarm(2 * SECONDS)  # in case the parent is killed
-                _detach(writing)
+                _detach(theirs.fileno())
                 _mute(holders)
                 _Overlay(Path(folder).resolve()).install()
-                with os.fdopen(writing, "wb") as pipe:
-                    pickle.dump(function(), pipe)
+                pickles.send(theirs, function())
             finally:
                 os._exit(0)
-        os.close(writing)
+        theirs.close()
         try:
-            with os.fdopen(reading, "rb") as answer:
-                readable, _, _ = select.select([answer], [], [], SECONDS)
-                if not readable:
-                    raise ScratchError(f"no answer within {SECONDS} s")
-                result: T = pickle.load(answer)  # noqa: S301 - from our own child
-        except (EOFError, pickle.UnpicklingError):
+            if not ours.wait(SECONDS):
+                raise ScratchError(f"no answer within {SECONDS} s")
+            result: T = pickles.receive(ours)
+        except LinkError:
             raise ScratchError("its process ended") from None
         finally:
+            ours.close()
             os.kill(child, signal.SIGKILL)
             os.waitpid(child, 0)
         return result

@@ -1,22 +1,19 @@
 """The process in which `fedjob run` runs the `ServerApp` of the current directory.
 
-Its arguments are the descriptor of a connection, and overrides of the run config. It sends requests as JSON, and waits
-for the answer to each; `fedjob._flower` describes them.
+It is a `Child`, whose arguments are overrides of the run config. It sends requests as JSON, and waits for the
+answer to each; `fedjob._flower` describes them.
 
 The Flower app runs unchanged from start to end. For each stage, this process asks for a job that does the rounds.
 """
 
 import json
 import logging
-import os
 import signal
 import sys
-import threading
 import traceback
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib import import_module
-from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +26,8 @@ from fedjob_client.flower._nodes import Nodes, Refused
 from fedjob_client.flower._project import read_project
 from fedjob_client.flower._stage import Stages
 from fedjob_client.flower._takeover import load_app, run_server
-from fedjob_protocol._runtime.lifeline import take_stdin
+from fedjob_protocol._runtime.child import link_to_parent
+from fedjob_protocol._runtime.link import LinkError
 
 
 def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
@@ -62,17 +60,6 @@ def serve(ask: Callable[..., Any], run_config: Sequence[str]) -> None:
     stages.close()
 
 
-def _end_with_parent() -> None:
-    """End this process and those that the app started when ``fedjob run`` ends, which closes our standard input."""
-    lifeline = take_stdin()
-
-    def watch() -> None:
-        os.read(lifeline, 1)
-        os.killpg(os.getpid(), signal.SIGKILL)
-
-    threading.Thread(target=watch, name="lifeline", daemon=True).start()
-
-
 def _is_shown(record: logging.LogRecord) -> bool:
     """Leave out Flower's account of the rounds, which `fedjob run` gives. Apps use the same logger."""
     if record.levelno > logging.WARNING:
@@ -83,21 +70,18 @@ def _is_shown(record: logging.LogRecord) -> bool:
 
 def main() -> None:
     """Run the app, and report how it ended."""
-    _end_with_parent()
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    connection = Connection(int(sys.argv[1]))
-    run_config = sys.argv[2:]
+    link = link_to_parent()
+    run_config = sys.argv[1:]
     del sys.argv[1:]  # the app may parse them
-    os.set_inheritable(connection.fileno(), False)
-    os.register_at_fork(after_in_child=connection.close)
     sys.path.insert(0, str(Path.cwd()))
     logging.getLogger("flwr").addFilter(_is_shown)
 
     def ask(kind: str, **fields: Any) -> Any:
         try:
-            connection.send_bytes(json.dumps({"kind": kind, **fields}).encode())
-            return json.loads(connection.recv_bytes())
-        except (EOFError, OSError):  # fedjob run has ended, so stop as after Ctrl+C
+            link.send(json.dumps({"kind": kind, **fields}).encode())
+            return json.loads(link.receive())
+        except LinkError:  # fedjob run has ended, so stop as after Ctrl+C
             raise KeyboardInterrupt from None
 
     with suppress(KeyboardInterrupt):

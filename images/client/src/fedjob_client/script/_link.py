@@ -1,48 +1,29 @@
 """The connection of a script's process to its client, and the last message on it: why the script has stopped."""
 
 import os
-import socket
 import sys
 import traceback
 from contextlib import suppress
 from functools import cache
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from fedjob_client._gpu import named
+from fedjob_client._remote.parent import Parent
 from fedjob_client._remote.stacks import place_of, script_frames
-from fedjob_client._scripts.messages import Channel, Failure
-from fedjob_client.errors import ClientError, GpuAssertError, TrainerError, _MisuseError, one_line, public_message
-from fedjob_client.script._context import launch
-from fedjob_protocol._runtime.lifeline import EXIT_LIFELINE
+from fedjob_client.errors import ClientError, GpuAssertError, TrainerError, _MisuseError, one_line
 from fedjob_protocol._runtime.process import EXIT_FATAL
 
 
-class Link:
+class Link(Parent):
     """The connection, and how far the script has come."""
 
-    def __init__(self, descriptor: int) -> None:
-        os.set_inheritable(descriptor, False)
-        connection = socket.socket(fileno=descriptor)
-        self._channel = Channel(connection)
-        # A forked worker would keep the connection open, and so hide this process's death.
-        os.register_at_fork(after_in_child=lambda: _drop(connection))
+    def __init__(self) -> None:
+        super().__init__()
         self.has_loop = False
         self.round: int | None = None
         """The round of the last training or evaluation."""
         self.left_at: list[traceback.FrameSummary] = []
         """The place at which the script left its loop."""
-
-    def receive(self) -> Any:
-        """Wait for the client's next message; exit if the client is gone."""
-        try:
-            return self._channel.receive()
-        except EOFError:
-            os._exit(EXIT_LIFELINE)
-
-    def send(self, message: object) -> None:
-        """Answer the client."""
-        with suppress(OSError):  # the next `receive` exits
-            self._channel.send(message)
 
     def fail(self, error: BaseException) -> NoReturn:
         """Tell the client of an exception. No handler of the script gets it, and goes on with a local model."""
@@ -53,17 +34,9 @@ class Link:
         details.stack = traceback.StackSummary.from_list(frames)
         text = "".join(details.format())
         ours = self._ended(error.code) if isinstance(error, SystemExit) else _as_client_error(error)
-        failure = Failure(
-            kind=next(kind for kind in type(ours).__mro__ if kind.__module__ == ClientError.__module__),
-            message=f"{ours}{place_of(frames)}",
-            public=public_message(ours),
-            type_name=type(error).__name__,
-            traceback=text,
-            missing_module=error.name if isinstance(error, ModuleNotFoundError) else None,
-        )
         with suppress(OSError, ValueError):
             sys.stderr.write(text)
-        self.send(failure)
+        self.send_failure(error, ours, f"{ours}{place_of(frames)}", text)
         self.receive()  # waits to be killed: an exit would make the other ranks fail too, and hide the cause
         os._exit(EXIT_FATAL)
 
@@ -85,18 +58,13 @@ class Link:
 @cache
 def link() -> Link:
     """Return the connection of this process."""
-    return Link(launch().channel)
+    return Link()
 
 
 def _cause_of_exit(error: BaseException) -> BaseException:
     """Return the exception that a launcher such as Hydra has printed before it exited with a bare code."""
     is_bare_exit = isinstance(error, SystemExit) and isinstance(error.code, int) and error.code != 0
     return error.__context__ if is_bare_exit and isinstance(error.__context__, Exception) else error
-
-
-def _drop(connection: socket.socket) -> None:
-    with suppress(OSError):  # an earlier fork has done it
-        os.close(connection.detach())
 
 
 def _as_client_error(error: BaseException) -> ClientError:

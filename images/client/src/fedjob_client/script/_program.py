@@ -1,12 +1,10 @@
-"""The program that a client starts for its script: ``python -m fedjob_client.script._program FILE ARGUMENTS``.
+"""The program that a client starts for its script: a child whose own arguments are ``FILE ARGUMENTS``.
 
 It runs the file as ``python FILE ARGUMENTS`` would, but with seeded generators, and tells the client if that ends.
 """
 
-import faulthandler
 import os
 import runpy
-import signal
 import sys
 from contextlib import nullcontext
 from pathlib import Path
@@ -23,12 +21,9 @@ from fedjob_client.script._reference import noting_references
 
 def main() -> NoReturn:
     """Run the script."""
-    # Without all threads: reading the stack of a running one could crash the process.
-    faulthandler.register(signal.SIGUSR2, launch().stack_pipe, all_threads=False)
-    faulthandler.enable(launch().stack_pipe, all_threads=False)
+    link()
     if (descriptor := launch().shared_memory) is not None:
         shared_memory.attach(descriptor)
-    link().receive()  # the permission to start
     process = os.getpid()
     try:
         _run_script()

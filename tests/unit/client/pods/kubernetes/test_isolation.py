@@ -17,7 +17,8 @@ from fedjob_agent._pods.kubernetes import isolation, network, probe
 from fedjob_agent._pods.kubernetes.isolation import UnprovenError, Way, policy_problem, release_if_isolated
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target
 from fedjob_client._pods.kubernetes import listener
-from fedjob_client._pods.link import HOST_VARIABLE, LinkError, LinkKeys, dial
+from fedjob_client._pods.link import HOST_VARIABLE, LinkKeys, dial
+from fedjob_protocol._runtime.link import LinkError
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs further addresses of loopback")

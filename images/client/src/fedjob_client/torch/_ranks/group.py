@@ -6,7 +6,6 @@ each step.
 """
 
 import os
-import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -17,7 +16,7 @@ import torch
 from torch import distributed
 from torch.nn.parallel import DistributedDataParallel
 
-from fedjob_client.errors import SettingsError
+from fedjob_client._remote.children import loopback_variables
 from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._loop import Means
 from fedjob_client.torch._ranks.mean_loss import CHECKED_BATCHES, check_mean_loss
@@ -32,7 +31,8 @@ BUCKET_BYTES: Final = 32 << 20
 @contextmanager
 def joined(file: str, rank: int, ranks: int, device: Any) -> Iterator[None]:
     """Form the default process group through a file. Its connections stay on the loopback interface."""
-    with _environment(_private_network()):
+    without_watchdog = {"TORCH_NCCL_ASYNC_ERROR_HANDLING": "0"}  # it would end the whole client
+    with _environment(loopback_variables() | without_watchdog):
         hook = sys.excepthook
         store = distributed.FileStore(file, ranks)
         backend = "nccl" if device.type == "cuda" else "gloo"
@@ -51,20 +51,6 @@ def abort() -> None:
     """End the operations that wait for a rank that is gone. Those of gloo notice it themselves, but not NCCL's."""
     if (world := distributed.group.WORLD) is not None and distributed.get_backend(world) == "nccl":
         world._get_backend(torch.device("cuda")).abort()  # noqa: SLF001 - the group has abort only from 2.7 on
-
-
-def _private_network() -> dict[str, str]:
-    """Return the environment variables that keep gloo and NCCL on the loopback interface."""
-    loopback = next((name for _, name in socket.if_nameindex() if name in ("lo", "lo0")), None)
-    if loopback is None:
-        raise SettingsError("gpus: training on several needs the loopback interface of Linux or macOS; set gpus: 1")
-    return {
-        "GLOO_SOCKET_IFNAME": loopback,
-        "NCCL_SOCKET_IFNAME": f"={loopback}",
-        "NCCL_NET": "Socket",
-        "NCCL_RAS_ENABLE": "0",
-        "TORCH_NCCL_ASYNC_ERROR_HANDLING": "0",  # its watchdog would end the whole client
-    }
 
 
 @contextmanager

@@ -21,6 +21,7 @@ from typing import Any
 import torch
 from typing_extensions import override
 
+from fedjob_client._remote.interface import unwatched
 from fedjob_client.errors import TrainerError
 from fedjob_client.randomness import privacy_source
 from fedjob_client.torch import _single_rows
@@ -29,7 +30,7 @@ from fedjob_client.torch._loop import Loop, Means
 from fedjob_client.torch._ranks import group, replica
 from fedjob_client.torch._ranks.messages import Begin, End, EndEpoch, Part
 from fedjob_client.torch._ranks.parts import parts_of
-from fedjob_client.torch._ranks.processes import processes
+from fedjob_client.torch._ranks.processes import processes, started, watched
 from fedjob_client.torch._stepper import Stepper, in_precision
 from fedjob_client.trainer import TrainConfig
 
@@ -43,24 +44,21 @@ def on_ranks(trainer: Any, stepper: Stepper, devices: Sequence[Any], config: Tra
     """
     require(Feature.RANKS)
     _check(trainer, stepper)
-    others = processes()
     ranks = len(devices)
-    others.start(ranks - 1)
+    others = started(ranks)
     pickled_trainer = replica.packed(trainer)
     # The order matters: after a failure, `watched` stops the other ranks before the stack leaves the process group,
     # which could otherwise wait for them.
-    with _meeting_place() as file, ExitStack() as stack, others.watched(config.check_cancelled, group.abort):
-        for rank in range(1, ranks):
-            others.tell(rank, _beginning(pickled_trainer, rank, devices, file, config))
-        others.answers()  # waits until all are ready
+    with _meeting_place() as file, ExitStack() as stack, watched(others, config.check_cancelled, group.abort):
+        others.send([_beginning(pickled_trainer, rank, devices, file, config) for rank in range(1, ranks)])
+        others.answers(unwatched)  # waits until all are ready
         stack.enter_context(group.joined(file, rank=0, ranks=ranks, device=trainer.device))
         first_rank = group.Rank(trainer, partial(in_precision, trainer.device, config.mixed_precision))
         stack.callback(first_rank.close)
         yield _SplitLoop(trainer, stepper, first_rank, ranks)
-        for rank in range(1, ranks):
-            others.tell(rank, End())
+        others.send([End()] * (ranks - 1))
         stack.close()
-        others.answers()  # waits until all have left the group
+        others.answers(unwatched)  # waits until all have left the group
 
 
 @contextmanager
@@ -140,8 +138,10 @@ class _SplitLoop(Loop):
     def _add_gradients(self, weighted: Sequence[tuple[Any, float]], sums: Means | None, *, is_last: bool) -> None:
         idle_ranks = self._ranks - len(weighted)
         (first_part, first_weight), *rest = list(weighted) + [(None, 0.0)] * idle_ranks
-        for rank, (part, weight) in enumerate(rest, 1):
-            processes().tell(rank, Part(part=part, weight=weight, is_last=is_last, has_metrics=sums is not None))
+        has_metrics = sums is not None
+        processes().send(
+            [Part(part=part, weight=weight, is_last=is_last, has_metrics=has_metrics) for part, weight in rest]
+        )
         self._first_rank.add_gradient(first_part, first_weight, sums, is_last=is_last)
         self._is_averaged = is_last
 
@@ -156,7 +156,6 @@ class _SplitLoop(Loop):
     @override
     def _end_epoch(self, sums: Means) -> None:
         super()._end_epoch(sums)
-        for rank in range(1, self._ranks):
-            processes().tell(rank, EndEpoch())
-        for means, count in processes().answers():
+        processes().send([EndEpoch()] * (self._ranks - 1))
+        for means, count in processes().answers(unwatched):
             sums.add(means, count)

@@ -1,15 +1,12 @@
 """Messages between a client and the ranks that train on its further GPUs.
 
-A training is one `Begin`, a `Part` for each batch, an `EndEpoch` after each epoch, and an `End`. The messages are
-pickled over an unnamed socket pair. Gradients and weights travel through ``torch.distributed`` instead.
+A training is one `Begin`, a `Part` for each batch, an `EndEpoch` after each epoch, and an `End`. Gradients and
+weights travel through ``torch.distributed`` instead.
 """
 
-import pickle
 from dataclasses import dataclass
-from multiprocessing.connection import Connection
 from typing import Any
 
-from fedjob_client.errors import ClientError
 from fedjob_protocol.training import Precision
 
 
@@ -55,24 +52,3 @@ class EndEpoch:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class End:
     """Ends a training. The rank answers ``None`` once it has left the group."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Failure:
-    """The last message of a rank that has raised."""
-
-    kind: type[ClientError]
-    message: str
-    traceback: str
-    time: float
-    """The time on the machine's monotonic clock. The earliest failure is the cause of the others."""
-
-
-def send(connection: Connection, message: object) -> None:
-    """Send a message. `Connection.send` would put tensors into shared memory, and open a socket with an address."""
-    connection.send_bytes(pickle.dumps(message, pickle.HIGHEST_PROTOCOL))
-
-
-def receive(connection: Connection) -> Any:
-    """Wait for a message; raise `EOFError` or `OSError` if the other process is gone."""
-    return pickle.loads(connection.recv_bytes())  # noqa: S301 - from our own parent or child
