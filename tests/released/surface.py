@@ -275,6 +275,9 @@ def surface(root):
         mode="serialization"
     )
     yield from fields(schema, "report", schema, is_input=False)
+    study = importlib.import_module("fedjob_workloads._studies.schemas.result").StudyResult  # open in that schema
+    schema = study.model_json_schema(mode="serialization")
+    yield from fields(schema, "report.results[]", schema, is_input=False)
     schema = json.loads((root / "charts/fedjob/values.schema.json").read_bytes())
     yield from fields(schema, "chart schema", schema, is_input=False)
     yield from keys(yaml.safe_load((root / "charts/fedjob/values.yaml").read_bytes()), "chart values")

@@ -52,7 +52,7 @@ class MissingWorkloadError(LookupError):
 @cache
 def is_installed(workload: str) -> bool:
     """Return whether this installation has the folder of a workload, and that of tables, on which all others build."""
-    return all(map(find_spec, ("fedjob_workloads", "fedjob_workloads._tables", f"fedjob_workloads._{workload}")))
+    return all(find_spec(f"fedjob_workloads{folder}") for folder in ("", "._tables", f"._{workload}"))
 
 
 def workloads_of(model: str | None, algorithm: str | None) -> list[str]:
