@@ -8,7 +8,6 @@ import pytest
 from fedjob import Job, UsageError
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_workloads._finetuning.drafting import catalogue
-from fedjob_workloads._tables.cli import init_examples
 from tests.integration.steering import invoke
 
 
@@ -60,7 +59,7 @@ def test_a_federation_gets_a_job_for_the_examples_that_its_sites_offer(folder, m
     offer = SiteOffer(data=data, bases=["a/b"], trainers=["builtin:image-classifier"], algorithms=["FedAvg"])
     hub = SimpleNamespace(offers=lambda: {"north": offer, "south": offer})
     monkeypatch.setattr(catalogue, "pinned_spec", pinned_spec)
-    monkeypatch.setattr(init_examples, "running_hub", lambda *_: hub)
+    monkeypatch.setattr("fedjob._cli.init_federation.running_hub", lambda *_: hub)
     done = invoke("init", "pets.yaml", "--federation", "heart", "--base", "a/b", "--lora", cwd=folder)
     assert done.exit_code == 0, done.output
     job = Job.from_yaml(folder / "pets.yaml")
