@@ -5,7 +5,7 @@ import pytest
 from fedjob._manifest.reading import check_document
 from fedjob_client._policy.offers import ANALYSIS
 from fedjob_protocol._tables.summary import TableSurvey
-from fedjob_workloads._tables.jobs.member_advice import JOB_PARAMETERS, with_member_advice
+from fedjob_workloads._tables.survey.member_advice import JOB_PARAMETERS, with_member_advice
 from tests.support.runs import manifest
 
 SITES = {"name": "sites", "external": {"federation": "heart"}, "data": {"name": "ward"}}

@@ -9,5 +9,5 @@ A *part* is one site's summary of one column, and a *flag* is the name of a find
 apart* if they have files of their own, and not parts of one partition. A value is *rare* at a site if fewer than
 ``min_cell`` patients have it, and a *gap* is a missing value.
 
-This folder does no I/O. It imports neither a program nor NumPy. Start with `pooling`.
+This folder does no I/O. It imports no NumPy, and only `member_advice` imports a program. Start with `pooling`.
 """
