@@ -280,7 +280,7 @@ e2e-smoke: $(VENV)/.dev
 .PHONY: release-record release-version release-images release-sign release-chart release-packages
 release-version: $(VENV)/.dev ## Write a new version into all files: NEW=0.2.0 (needs helm)
 	@test -n "$(NEW)" || { echo "name the new version: make release-version NEW=0.2.0"; exit 1; }
-	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/_codes/routes.py README.md charts 'docs/*.md' examples images ':!docs/contribute/releasing.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!docs/concepts/reliability.md' ':!images/*/src/*' \
+	git grep -lF "$$(cat VERSION)" -- VERSION protocol/src/fedjob_protocol/_codes/routes.py README.md charts 'docs/*.md' examples images ':!docs/contribute/releasing.md' ':!docs/reference/upgrading.md' ':!docs/reference/performance.md' ':!images/*/src/*' \
 	  | xargs sed -i.old "s/$$(sed 's/\./\\./g' VERSION)/$(NEW)/g"
 	find VERSION* protocol README.md* charts docs examples images -name '*.old' -delete
 	$(MAKE) --no-print-directory generate dist

@@ -28,7 +28,6 @@ from generator.outputs import outputs
 from generator.parameters import data, models
 from generator.policy import policy
 from generator.python_api import python_api
-from generator.reliability import reliability
 from generator.report import report
 from generator.resource import federated_job
 from generator.strategies import strategies
@@ -45,7 +44,6 @@ FILES: Final[Mapping[str, Callable[[], str]]] = MappingProxyType(
         "crds/federations.fedjob.dev.yaml": federation_definition,
         "charts/fedjob/files/federations.fedjob.dev.yaml": federation_definition,
         "charts/fedjob/files/board.json": board,
-        "docs/concepts/reliability.md": reliability,
         "docs/reference/state-machine.md": state_machine,
         "docs/reference/aggregator.openapi.json": aggregator_api,
         "docs/reference/algorithms.md": algorithms,

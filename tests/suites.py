@@ -22,7 +22,7 @@ RESULTS = Path(".cache/test-all")
 COUNTS_VARIABLE = "TEST_ALL_COUNTS"
 """Names the file to which each process of pytest appends a line of JSON: its counts, or the files it has ``read``."""
 COUNTS = ("passed", "failed", "skipped")
-COUNTS_ONLY_IF_READ = re.compile(r"(docs/.*|[A-Z]+)\.md|docs/.*\.png|docs/results/faults\.json|tests/.*/test_\w+\.py")
+COUNTS_ONLY_IF_READ = re.compile(r"(docs/.*|[A-Z]+)\.md|docs/.*\.png|tests/.*/test_\w+\.py")
 
 
 def git(*words):
@@ -51,7 +51,7 @@ class Recorder:
         sys.addaudithook(self._note_page)
 
     def _note_page(self, event, arguments):
-        if event == "open" and str(arguments[0]).endswith((".md", ".png", "faults.json")):
+        if event == "open" and str(arguments[0]).endswith((".md", ".png")):
             self._pages.add(Path(arguments[0]).resolve())
 
     def _append(self, entry):

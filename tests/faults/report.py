@@ -20,7 +20,7 @@ class FaultRun:
 
     fault_class: str
     where: str = "local"
-    """The platform, as grouped in the documentation: ``local``, ``api`` or ``e2e``."""
+    """The platform: ``local``, ``api`` or ``e2e``."""
     happened: bool
     """Whether the fault happened at all; there may be fewer calls than in another run."""
     lost: int

@@ -3,7 +3,6 @@
 import re
 import shutil
 import sys
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -55,9 +54,7 @@ def test_a_pass_does_not_count_for_other_files(change):
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize(
-    ("read", "other"), list(pairwise(["docs/a.md", "docs/a.png", "docs/results/faults.json", "docs/a.md"]))
-)
+@pytest.mark.parametrize(("read", "other"), [("docs/a.md", "docs/a.png"), ("docs/a.png", "docs/a.md")])
 def test_a_pass_outlasts_a_commit_and_changes_of_the_pages_and_tests_that_it_has_not_read(read, other):
     for name in (read, other, "tests/__init__.py", "tests/a/__init__.py", "tests/b/test_b.py"):
         Path(name).parent.mkdir(parents=True, exist_ok=True)
