@@ -18,7 +18,7 @@ ARCHITECTURE = ROOT / "ARCHITECTURE.md"
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
 TARGETS = {name for line in re.findall(r"^\.PHONY: (.+)$", MAKEFILE, re.MULTILINE) for name in line.split()}
 
-SOURCES = ("protocol", "workloads", "operator", "images", "cli", "docs", "examples", "tests", "bench")
+SOURCES = ("protocol", "workloads", "operator", "images", "agent", "cli", "docs", "examples", "tests", "bench")
 
 
 def name(path: Path) -> str:
