@@ -43,8 +43,8 @@ def test_a_site_trains_but_neither_offers_nor_reads_its_table(heart, without_tab
     make_unreadable(folder / "patients.csv")
     table = {"path": "patients.csv", "offer": {"age": {}, "ill": {"categories": ["no", "yes"]}}}
     data = {"patients": table, "made-up": {"name": "synthetic-logistic"}}
-    policy = {"data": data, "trainers": ["builtin:logistic"], "statistics": {}, "approval": "Policy"}
-    policy["analyses"] = [LISTED]
+    policy = {"data": data, "statistics": {}, "approval": "Policy", "analyses": [LISTED]}
+    policy["trainers"] = ["builtin:logistic", "builtin:finegray"]  # a draft lists the models of studies too
     (folder / "site.yaml").write_text(json.dumps(policy))
     hub = heart.hub
     heart.command("federation", "invite", "heart", "north")

@@ -28,8 +28,7 @@ from fedjob_client._policy.columns import settled
 from fedjob_client._policy.offers import declared_format, has_examples, is_built_in, is_parquet_folder, parameter_names
 from fedjob_client._policy.policy import BUILT_IN, QueryData, SiteData, SiteFile, SitePolicy, drafted_algorithms
 from fedjob_client.errors import SettingsError
-from fedjob_protocol._policy.workload import extra_models
-from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
+from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STUDY_FAMILIES
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_parts
 from fedjob_protocol._storage.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors
 from fedjob_protocol._tables.summary import TABLE
@@ -193,7 +192,7 @@ def _rules_of(document: Any, file: Path) -> SitePolicy:
     site = _validated(document, file)
     if not document:
         _log.warning("%s is empty: it offers no data and demands no privacy", file)
-    models = [*MODELS, *extra_models()]
+    models = [*MODELS, *STUDY_FAMILIES]  # also those whose code is not installed
     for trainer in site.trainers:
         if trainer.startswith(BUILT_IN) and trainer.removeprefix(BUILT_IN) not in models:
             raise SettingsError(f"{file}: trainers: {trainer} is not known; available: {', '.join(models)}")

@@ -61,8 +61,6 @@ class WorkloadPolicy:
     """The figures that only this workload sends, for the manual."""
     statistics: ClassVar[frozenset[Purpose]] = frozenset()
     """The workload's own steps between rounds, which the approval of a job covers."""
-    extra_models: ClassVar[tuple[str, ...]] = ()
-    """Names for ``builtin:NAME`` in a policy that are not declared as models. A drafted policy lists them."""
     drafted_algorithms: ClassVar[tuple[str, ...]] = ()
     """The workload's algorithms that a drafted policy lists."""
     draft_comment: ClassVar[str | None] = None
@@ -195,11 +193,6 @@ def policy_of(job: ClientConfig) -> WorkloadPolicy:
 def all_policies() -> list[WorkloadPolicy]:
     """Return the policies of all workloads, for a question that is not about one job."""
     return all_parts("policy", WorkloadPolicy)
-
-
-def extra_models() -> list[str]:
-    """Return the names that a policy may list as ``builtin:NAME`` although they are not declared as models."""
-    return [name for policy in all_policies() for name in policy.extra_models]
 
 
 def model_settings(model: ModelConfig) -> Message | Objection:

@@ -21,7 +21,6 @@ from fedjob_protocol._policy.terms import Consents, DataTerms, Objection, SiteTe
 from fedjob_protocol._policy.workload import AuditFields, ColumnUse, WorkloadPolicy
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol._registry.builtin import STUDY_FAMILIES
 from fedjob_protocol._statistics.screening import is_screened
 from fedjob_protocol._steps.parameters import field_errors
 from fedjob_protocol.config import ClientConfig
@@ -45,7 +44,6 @@ class StudyPolicy(WorkloadPolicy):
     outputs = OUTPUTS
     explanation = "tables that describe the patients, regression models and survival curves"
     statistics = frozenset({Purpose.INPUT_SURVEY, Purpose.INPUT_COMPARISON, Purpose.OUTCOME_COMPARISON})
-    extra_models = tuple(sorted(STUDY_FAMILIES, reverse=True))
     drafted_algorithms = (STUDY,)
 
     @override

@@ -32,8 +32,10 @@ from fedjob_protocol._policy import sum_rules, terms
 from fedjob_protocol._policy.workload import all_policies
 from fedjob_protocol._privacy.secure_api import Identity
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES
-from fedjob_protocol._registry.builtin import TRAITS
+from fedjob_protocol._registry.builtin import TRAITS, WORKLOAD_OF_ALGORITHM
+from fedjob_protocol._registry.workloads import is_installed
 from fedjob_protocol.aggregator_api import Notice, TrainingReport
+from fedjob_protocol.declaration import STUDY
 from fedjob_protocol.wire import Identifier, Message, is_absent
 
 DEFAULT_MAX_MODEL_BYTES: Final = 1 << 30
@@ -270,6 +272,8 @@ class SitePolicy(Message):
     @classmethod
     def _are_valid(cls, entries: ListedAnalyses) -> ListedAnalyses:
         for entry in entries:
+            if "formula" in entry.arguments and not is_installed(WORKLOAD_OF_ALGORITHM[STUDY]):
+                continue  # the site refuses every study, and its other jobs go on
             try:
                 entry.analysis(data=None)
             except ValueError as error:

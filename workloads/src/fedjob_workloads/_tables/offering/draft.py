@@ -27,8 +27,8 @@ from fedjob_client._policy.offers import (
 )
 from fedjob_client._policy.policy import BUILT_IN, SitePolicy, drafted_algorithms
 from fedjob_client.errors import DataError, SettingsError
-from fedjob_protocol._policy.workload import all_policies, extra_models
-from fedjob_protocol._registry.builtin import MODEL_TRAITS, WORKLOAD_OF_MODEL
+from fedjob_protocol._policy.workload import all_policies
+from fedjob_protocol._registry.builtin import MODEL_TRAITS, STUDY_FAMILIES, WORKLOAD_OF_MODEL
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MIN_CELL, TABLE, Kind, Outcome
 from fedjob_workloads._tables.offering.examples import check_named_texts, example_format, with_classes, with_trainer
@@ -106,7 +106,7 @@ def _usual_models(formats: set[str | None]) -> list[str]:
     if formats and formats.issubset(EXAMPLES):
         return []
     has_arrays = bool(formats - {TABLE, *EXAMPLES})
-    models = extra_models()  # those that workloads add to every draft
+    models = list(STUDY_FAMILIES)
     for name, traits in MODEL_TRAITS.items():
         if name in WORKLOAD_OF_MODEL or traits.outcome is Outcome.NONE:
             continue
