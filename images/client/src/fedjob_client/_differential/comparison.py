@@ -23,9 +23,10 @@ from fedjob_client._differential.gradients import Objective, Reduction, layout, 
 from fedjob_client._differential.synthetic import RANGES, Filler, with_other_targets
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import TrainerError
+from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._internals import TorchDispatchMode
 from fedjob_client.torch._tensors import Fingerprint, fingerprint
-from fedjob_client.torch._trainer import TorchTrainer, on_device
+from fedjob_client.torch._trainer import TorchTrainer
 
 EXACT: Final = 1e-5
 """Relative error at which the search for a better objective ends."""

@@ -15,7 +15,8 @@ import torch
 
 from fedjob_client._differential.denominators import WeightedMeans
 from fedjob_client.errors import TrainerError
-from fedjob_client.torch._trainer import TorchTrainer, on_device
+from fedjob_client.torch._batches import on_device
+from fedjob_client.torch._trainer import TorchTrainer
 
 
 class Reduction(Enum):

@@ -24,11 +24,12 @@ from fedjob_client._gpu import named
 from fedjob_client.data.dataset import seed_everything
 from fedjob_client.errors import ClientError, TrainerError, one_line
 from fedjob_client.randomness import mark_private, seed_training
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import choose_device, without_tf32
 from fedjob_client.torch._internals import BatchNorm, Feature, require
 from fedjob_client.torch._scratch import isolated
 from fedjob_client.torch._tensors import Fingerprint, fingerprint, tensors_of
-from fedjob_client.torch._trainer import TorchTrainer, reproducible
+from fedjob_client.torch._trainer import TorchTrainer
 from fedjob_client.trainer import ClientContext
 from fedjob_protocol.config import Device
 

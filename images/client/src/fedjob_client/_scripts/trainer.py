@@ -185,9 +185,8 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         known_device = "cpu" if observed.gpu_problem else None
         # A new process has the types of the start, so others cannot be relied on.
         halves = observed.halves if observed.halves == self.ready.observed.halves else {}
-        return Facts.model_construct(
-            backend="gpu" if observed.is_on_gpu else known_device, halves=halves, only_reads=METHODS
-        )
+        backend = "gpu" if observed.is_on_gpu else known_device
+        return Facts.model_validate({"backend": backend, "halves": halves, "only_reads": METHODS})
 
     @override
     def step(self, request: StepRequest, watch: Watch) -> StepResult:

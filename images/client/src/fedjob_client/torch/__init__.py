@@ -25,7 +25,8 @@ pretrained part of a module.
 """
 
 from fedjob_client.torch._determinism import reproducible
+from fedjob_client.torch._loop import Means
 from fedjob_client.torch._proximal import each_step
-from fedjob_client.torch._trainer import Means, TorchTrainer
+from fedjob_client.torch._trainer import TorchTrainer
 
 __all__ = ["Means", "TorchTrainer", "each_step", "reproducible"]

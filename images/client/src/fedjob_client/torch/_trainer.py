@@ -28,11 +28,11 @@ from fedjob_client.torch import _single_rows
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as fates
 from fedjob_client.torch._adapter import check_loadable
-from fedjob_client.torch._batches import on_device as on_device  # noqa: PLC0414 - released here
+from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._classification import default_loss, default_metrics, default_probabilities
 from fedjob_client.torch._construction import attributes_restored, drop_gradients, write_counts, write_marks
 from fedjob_client.torch._counting import default_count, with_checked_counts
-from fedjob_client.torch._determinism import reproducible as reproducible  # noqa: PLC0414 - released here
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import (
     ELSEWHERE,
     choose_device,
@@ -46,8 +46,7 @@ from fedjob_client.torch._difference import TensorSnapshot
 from fedjob_client.torch._frozen import has_personal_output, sketch_of
 from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._late_adapters import refusing_adapters
-from fedjob_client.torch._loop import Loop
-from fedjob_client.torch._loop import Means as Means  # noqa: PLC0414 - released here
+from fedjob_client.torch._loop import Loop, Means
 from fedjob_client.torch._passes import Passes
 from fedjob_client.torch._pictures import Pictures
 from fedjob_client.torch._proximal import check_term, each_step, step_hook

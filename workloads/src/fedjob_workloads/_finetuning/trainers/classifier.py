@@ -19,7 +19,8 @@ from fedjob_client._adapter import Adapter
 from fedjob_client._gpu import named as gpu_errors
 from fedjob_client._models.ranking import class_metrics, class_sums
 from fedjob_client.errors import DataError
-from fedjob_client.torch._trainer import on_device, reproducible
+from fedjob_client.torch._batches import on_device
+from fedjob_client.torch._determinism import reproducible
 from fedjob_client.trainer import Array, EvalConfig, Metrics, Params
 from fedjob_protocol.config import Role
 from fedjob_workloads._finetuning.trainers.pretrained import PretrainedTrainer, name_classes, without_nan_filling
