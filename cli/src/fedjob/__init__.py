@@ -102,9 +102,7 @@ else:
         if name == "__version__":
             return importlib.import_module("fedjob_protocol._codes.routes").__version__
         if name in __all__:
-            garbage = importlib.import_module("fedjob_protocol._runtime.garbage")
-            with garbage.collector_paused():
-                return getattr(importlib.import_module(_HOMES.get(name, "fedjob._errors")), name)
+            return getattr(importlib.import_module(_HOMES.get(name, "fedjob._errors")), name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:

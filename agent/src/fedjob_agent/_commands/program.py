@@ -23,7 +23,6 @@ from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings, state_folder
 from fedjob_protocol._codes.routes import CLIENT_PORT, MEMBER_PORT, SERVER_URL
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.options import Port, program
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, log_to_stderr
 
@@ -88,12 +87,11 @@ def _run_member(settings: Settings) -> NoReturn:
     is_started_by_agent = mandate_of(settings.site) is not None
     listening = None if is_started_by_agent else client.listen(settings, recorder)
     # Imported here, because they import NumPy, which then reads its number of threads.
-    with collector_paused():
-        from fedjob_agent._member.app import create_member_app  # noqa: PLC0415
-        from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
-        from fedjob_client._program.pulse import Pulse  # noqa: PLC0415
-        from fedjob_client._program.server import serve  # noqa: PLC0415
-        from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
+    from fedjob_agent._member.app import create_member_app  # noqa: PLC0415
+    from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
+    from fedjob_client._program.pulse import Pulse  # noqa: PLC0415
+    from fedjob_client._program.server import serve  # noqa: PLC0415
+    from fedjob_client._secure.job import check_own_key  # noqa: PLC0415
 
     try:
         check_own_key(settings.site, settings.state_dir)

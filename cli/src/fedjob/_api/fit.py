@@ -5,7 +5,6 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from fedjob._engine.fork_pool import borrowed_fork_server
-from fedjob_protocol._runtime.garbage import collector_paused
 
 if TYPE_CHECKING:
     from fedjob._api.report import Report
@@ -47,10 +46,9 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
         JobFailedError: If the job fails later. With `dir`, the error has the run.
     """
     with borrowed_fork_server() as forks:
-        with collector_paused():
-            from fedjob._api.arguments import absolute  # noqa: PLC0415
-            from fedjob._api.report import Report  # noqa: PLC0415
-            from fedjob._tables import FitCall, table_commands  # noqa: PLC0415
+        from fedjob._api.arguments import absolute  # noqa: PLC0415
+        from fedjob._api.report import Report  # noqa: PLC0415
+        from fedjob._tables import FitCall, table_commands  # noqa: PLC0415
 
         arguments = {"formula": formula, "model": model, "clients": clients, "privacy": privacy, "sites": sites}
         call = FitCall(tables, arguments | parameters, name, local_baseline, absolute(dir))

@@ -55,7 +55,6 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.privacy import Privacy, privacy_of
 from fedjob_protocol._numerics.tensors import Block
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol.aggregator_api import RoundRecord
 from fedjob_protocol.wire import printable_lines
 
@@ -405,8 +404,7 @@ def _model_input(model: Model | StrPath | None) -> Block | Path | None:
 
 def start_of(job: FederatedJob) -> Start:
     """Return a function that starts a job on this machine."""
-    with collector_paused():
-        from fedjob._engine.execution import start_job  # noqa: PLC0415 - slow, and only a running job needs it
+    from fedjob._engine.execution import start_job  # noqa: PLC0415 - slow, and only a running job needs it
 
     return partial(start_job, job)
 

@@ -4,7 +4,6 @@ The options become a `Plan` for the engine, which runs the job in another thread
 Ctrl-C, and prints the command that continues an interrupted or failed run.
 """
 
-import gc
 import shlex
 import sys
 import time
@@ -98,7 +97,6 @@ def _absolute(path: Path | None) -> Path | None:
 def run(options: RunOptions, forks: ForkServer) -> int:
     """Run a job with programs that `forks` starts; return the exit code: 0 Complete, 1 Failed, 130 interrupted."""
     interrupt_on_signals()
-    gc.freeze()  # the garbage collector then skips the imported modules, which saves a quarter of a second
     with observed_by(_RunTerminal(options)):
         runner = _start(options, forks)
     try:

@@ -1,7 +1,6 @@
 """Turn SIGTERM and its kin into `KeyboardInterrupt`, so that long-running commands clean up as after Ctrl-C."""
 
 import asyncio
-import gc
 import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
@@ -29,7 +28,6 @@ def interruptible(work: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         return await work()
 
     signal.signal(signal.SIGINT, signal.default_int_handler)  # shells make background jobs ignore it
-    gc.freeze()  # the garbage collector then skips the imported modules, which saves a quarter of a second
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main())
 

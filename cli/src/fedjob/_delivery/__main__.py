@@ -3,7 +3,6 @@
 import os
 import sys
 
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
 
@@ -12,8 +11,7 @@ def main() -> int:
     """Run the writer; return its exit code."""
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
-    with collector_paused():
-        from fedjob._delivery.writer import run  # noqa: PLC0415
+    from fedjob._delivery.writer import run  # noqa: PLC0415
 
     return run(os.environ)
 

@@ -2,7 +2,6 @@
 
 import os
 
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol._user_code.packages.activation import use_packages
@@ -13,8 +12,7 @@ def main() -> None:
     use_packages(os.environ)
     hold_lifeline(os.environ)
     os.environ.update(user_variables(os.environ))
-    with collector_paused():
-        from fedjob_aggregator._command import main as command  # noqa: PLC0415
+    from fedjob_aggregator._command import main as command  # noqa: PLC0415
 
     command()
 

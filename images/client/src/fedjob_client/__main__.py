@@ -4,7 +4,6 @@ import os
 import sys
 
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.lifeline import hold_lifeline
 from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol._user_code.packages.activation import use_packages
@@ -16,10 +15,9 @@ def main() -> None:
     use_packages(os.environ)
     hold_lifeline(os.environ)  # ends this process with its parent, if the parent has asked for that
     os.environ.update(user_variables(os.environ))
-    with collector_paused():
-        from fedjob_client import _command as command  # noqa: PLC0415
+    from fedjob_client import _command as command  # noqa: PLC0415
 
-        program = command.command_line(sys.argv[1:], os.environ)
+    program = command.command_line(sys.argv[1:], os.environ)
     program()
 
 

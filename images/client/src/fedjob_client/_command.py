@@ -34,7 +34,6 @@ from fedjob_protocol._http.server import open_ports
 from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol._registry.agent import AGENT_COMMANDS, NO_AGENT, has_agent
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.options import Port, program
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol._runtime.user import keep_files_private
@@ -117,16 +116,15 @@ def run(settings: Settings) -> NoReturn:
     recorder = MetricsRecorder()
     listening = listen(settings, recorder)
     # Imported here, because they import NumPy, which then reads its number of threads.
-    with collector_paused():
-        from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
-        from fedjob_client._lifecycle.workload import installed_data_part  # noqa: PLC0415
-        from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
-        from fedjob_client._program.loading import prepare_server  # noqa: PLC0415
-        from fedjob_client._program.pulse import Pulse  # noqa: PLC0415
-        from fedjob_client._program.server import serve  # noqa: PLC0415
-        from fedjob_client._program.service import load_job  # noqa: PLC0415
-        from fedjob_client._tasks.training import admit  # noqa: PLC0415
-        from fedjob_client.app import create_app  # noqa: PLC0415
+    from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
+    from fedjob_client._lifecycle.workload import installed_data_part  # noqa: PLC0415
+    from fedjob_client._program.hosted import LoadedHost  # noqa: PLC0415
+    from fedjob_client._program.loading import prepare_server  # noqa: PLC0415
+    from fedjob_client._program.pulse import Pulse  # noqa: PLC0415
+    from fedjob_client._program.server import serve  # noqa: PLC0415
+    from fedjob_client._program.service import load_job  # noqa: PLC0415
+    from fedjob_client._tasks.training import admit  # noqa: PLC0415
+    from fedjob_client.app import create_app  # noqa: PLC0415
 
     try:
         loaded = None

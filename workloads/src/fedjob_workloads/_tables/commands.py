@@ -11,7 +11,6 @@ from typing_extensions import override
 
 from fedjob._local.processes import started_early
 from fedjob._tables import ComparedData, FitCall, NotedDraft, RequestDraft, TableCommands
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_workloads._tables.drafting import SURVEY
 
@@ -77,8 +76,7 @@ class _Commands(TableCommands):
 
     @override
     def fit(self, call: FitCall, forks: ForkServer) -> tuple[Report, Sequence[str]]:
-        with collector_paused():
-            from fedjob_workloads._tables.api.fit_run import fit
+        from fedjob_workloads._tables.api.fit_run import fit
 
         return fit(call, forks)
 

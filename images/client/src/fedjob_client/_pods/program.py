@@ -8,7 +8,6 @@ from typing import Final, NoReturn
 
 from fedjob_client._pods.link import OWN_VARIABLE, PROGRAM, TRAINER_PORT, accept
 from fedjob_client.settings import prepare_environment
-from fedjob_protocol._runtime.garbage import collector_paused
 from fedjob_protocol._runtime.link import LinkError
 from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now, log_to_stderr
 from fedjob_protocol._runtime.user import user_variables
@@ -25,8 +24,7 @@ def main() -> NoReturn:
     os.environ.update(user_variables(os.environ))
     prepare_environment(os.environ)
     log_to_stderr()
-    with collector_paused():
-        from fedjob_client._pods.server import Server  # noqa: PLC0415 - NumPy reads the variables above
+    from fedjob_client._pods.server import Server  # noqa: PLC0415 - NumPy reads the variables above
 
     try:
         link = accept(os.environ, TRAINER_PORT, WAIT_SECONDS)

@@ -2,11 +2,8 @@
 
 import gc
 
-from fedjob_protocol._runtime.garbage import collector_paused
-
 if __name__ == "__main__":
-    with collector_paused():
-        from fedjob_workloads._tables.checks.rehearsal import main
+    from fedjob_workloads._tables.checks.rehearsal import main
 
-        gc.freeze()  # later collections, and the one at the exit, skip the modules
+    gc.freeze()  # later collections, and the one at the exit, skip the modules
     main()
