@@ -34,7 +34,7 @@ REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integra
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) $(PATIENT_SEARCH)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
-DISTRIBUTIONS := protocol workloads operator images/client agent images/aggregator cli
+DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
 SEAWEEDFS := .cache/seaweedfs
 WEED ?= $(SEAWEEDFS)/bin/weed
@@ -63,7 +63,7 @@ CONDA_PLATFORMS := $(if $(wildcard requirements/image-client-torch-cpu.arm64.con
 RENDER = helm template fedjob $(1) --namespace fedjob-system --kube-version 1.35.0 --no-hooks --set createNamespace=true
 # Paths of generated files.
 GENERATED := docs protocol/src/fedjob_protocol/_registry/builtin.py crds charts/fedjob/files dist
-PROJECTS := VERSION hatch_build.py pyproject.toml $(DISTRIBUTIONS:%=%/pyproject.toml)
+PROJECTS := VERSION hatch_build.py pyproject.toml $(addsuffix /pyproject.toml,$(DISTRIBUTIONS) agent workloads)
 # Numba's last wheels for Intel Macs are for Python 3.13.
 INTEL_MAC := $(filter Darwin-x86_64,$(shell uname -s)-$(shell uname -m))
 NEWEST := $(if $(INTEL_MAC),13,15)

@@ -3,6 +3,9 @@
 A requirement such as ``./protocol[arrays]`` names a folder of this repository. Its package goes into the wheel, and its
 requirements take its place. Requiring it by name would send installers to an index, where a stranger could answer.
 Requiring it by URL would put a path of the build machine into the wheel.
+
+A folder's ``dependencies`` are what its code needs. Its ``plugins`` are folders above it, which it finds through the
+registry and can do without. They go only into the folder's own distribution.
 """
 
 import re
@@ -22,7 +25,13 @@ FOLDER: Final = re.compile(r"\./(?P<path>[\w/]+)(?:\[(?P<extra>\w+)\])?")
 def declared(folder: Path) -> dict[str, Any]:
     """Return the table with a folder's ``dependencies`` and ``optional-dependencies``."""
     document = tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
-    return dict(document["tool"].get("fedjob", document["project"]))
+    return dict(document["tool"].get("fedjob") or document["project"])
+
+
+def shipped(folder: Path) -> list[str]:
+    """Return the requirements of a folder's distribution."""
+    table = declared(folder)
+    return [*table["dependencies"], *table.get("plugins", ())]
 
 
 def expand(requirements: Iterable[str]) -> Iterator[Path | str]:
@@ -50,7 +59,7 @@ class Requirements(MetadataHookInterface):
     def update(self, metadata: dict[str, Any]) -> None:
         """Set the dependencies and the extras."""
         table = declared(Path(self.root))
-        always = libraries(table["dependencies"])
+        always = libraries(shipped(Path(self.root)))
         metadata["dependencies"] = sorted(always)
         metadata["optional-dependencies"] = {
             extra: sorted(libraries(requirements) - always)
@@ -65,7 +74,7 @@ class Packages(BuildHookInterface):  # type: ignore[type-arg] # its type paramet
         """Select the additional files."""
         self._scratch = TemporaryDirectory()
         here, generated = Path(self.root), Path(self._scratch.name, "generated")
-        folders = sorted({each for each in expand(declared(here)["dependencies"]) if isinstance(each, Path)})
+        folders = sorted({each for each in expand(shipped(here)) if isinstance(each, Path)} - {here.resolve()})
         if self.target_name == "sdist":
             paths = [folder / name for folder in folders for name in ("pyproject.toml", "src")]
             paths += [ROOT / "VERSION", ROOT / "hatch_build.py"]

@@ -24,7 +24,7 @@ COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
 COPY workloads workloads
 COPY operator operator
-RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./workloads ./operator \
+RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./operator \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --no-index \
       --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \

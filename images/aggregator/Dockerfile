@@ -23,7 +23,7 @@ COPY VERSION LICENSE hatch_build.py ./
 COPY protocol protocol
 COPY workloads workloads
 COPY images/aggregator images/aggregator
-RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./workloads ./images/aggregator \
+RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./images/aggregator \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --no-index \
       --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \

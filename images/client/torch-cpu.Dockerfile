@@ -27,7 +27,7 @@ COPY protocol protocol
 COPY workloads workloads
 COPY agent agent
 COPY images/client images/client
-RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./workloads ./agent ./images/client \
+RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels ./protocol ./images/client \
     && /opt/fedjob/bin/pip install --quiet --no-compile --no-deps --no-index --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \
     && /opt/fedjob/bin/python -m compileall -q /build/programs

@@ -28,7 +28,7 @@ COPY images/client images/client
 COPY images/aggregator images/aggregator
 COPY cli cli
 RUN /build/tools/bin/pip wheel --quiet --no-deps --no-index --no-build-isolation --wheel-dir wheels \
-      ./protocol ./workloads ./agent ./operator ./images/client ./images/aggregator ./cli \
+      ./protocol ./operator ./images/client ./images/aggregator ./cli \
     && /build/tools/bin/pip --python /opt/fedjob/bin/python install --quiet --no-compile --no-deps --no-index \
       --prefix /build/programs wheels/*.whl \
     && cp LICENSE programs/ \

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import DISTRIBUTIONS, PACKAGES, ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 ALL_FOLDERS = [f"./{folder}" for folder in DISTRIBUTIONS]
@@ -84,17 +84,19 @@ def test_the_sdist_of_a_folder_builds_without_the_repository(clone, user):
 
 def test_an_editable_installation_uses_the_checkout(clone, user):
     user.install("--no-deps", "--editable", clone)
-    for folder, package in DISTRIBUTIONS.items():
+    for folder, package in PACKAGES.items():
         code = f"from importlib.util import find_spec; print(find_spec('{package}').origin)"
         assert user.run("python", "-c", code).startswith(str(clone / folder))
 
 
 def test_the_root_replaces_a_released_installation(released, clone, user):
-    user.install(*(folder for folder in ALL_FOLDERS if (released / folder).is_dir()), cwd=released)
+    user.install(
+        *(folder for folder in (f"./{each}" for each in PACKAGES) if (released / folder).is_dir()), cwd=released
+    )
     user.install(clone)  # pip would skip a git URL or a wheel while the version number is the same
     user.pip("check")
     installed = user.location("fedjob").parents[1]
-    for source in (clone / folder / "src" for folder in DISTRIBUTIONS):
+    for source in (clone / folder / "src" for folder in PACKAGES):
         for file in source.rglob("*.py"):
             assert (installed / file.relative_to(source)).read_bytes() == file.read_bytes(), file
     user.assert_trains()

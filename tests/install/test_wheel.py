@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.repository import DISTRIBUTIONS, files
+from tests.support.repository import PACKAGES, files
 
 pytestmark = pytest.mark.timeout(600)  # the first test downloads the libraries
 
@@ -29,7 +29,7 @@ def test_the_wheel_runs_a_job_and_names_missing_extras(wheel, clone, user):
 
 
 def test_the_wheel_has_exactly_our_packages_and_no_local_path(wheel, clone):
-    sources = [Path(folder, "src") for folder in DISTRIBUTIONS]
+    sources = [Path(folder, "src") for folder in PACKAGES]
     expected = {path.relative_to(source) for source in sources for path in files() if path.is_relative_to(source)}
     with zipfile.ZipFile(wheel) as archive:
         content = {name: archive.read(name) for name in archive.namelist()}
@@ -40,7 +40,7 @@ def test_the_wheel_has_exactly_our_packages_and_no_local_path(wheel, clone):
 def test_the_sdist_has_only_the_folders_of_the_packages(sdist):
     with tarfile.open(sdist) as archive:
         folders = {name.split("/")[1] for name in archive.getnames() if name.count("/") > 1}
-    assert folders == {"cli", "images", "operator", "protocol", "workloads"}
+    assert folders == {"agent", "cli", "images", "operator", "protocol", "workloads"}
 
 
 def test_a_build_leaves_the_checkout_clean_and_keeps_the_manifest_in_dist(wheel, clone):

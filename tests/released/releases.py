@@ -12,7 +12,7 @@ from filelock import FileLock
 
 from tests.released.surface import broken, unannounced
 from tests.support.kubectl import command
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import PACKAGES, ROOT
 
 HERE = Path(__file__).resolve().parent
 PLACEHOLDER = "/recorded"
@@ -72,7 +72,7 @@ class Release:
 
     def python_path(self) -> str:
         """Return the PYTHONPATH that runs the release's code on the libraries of another environment."""
-        return os.pathsep.join(str(self.checkout() / folder / "src") for folder in DISTRIBUTIONS)
+        return os.pathsep.join(str(self.checkout() / folder / "src") for folder in PACKAGES)
 
     def programs(self, stamp=".run") -> Path:
         """Install the release with its own pinned libraries; return the folder of its programs."""

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-DISTRIBUTIONS = {
+PACKAGES = {
     "protocol": "fedjob_protocol",
     "workloads": "fedjob_workloads",
     "operator": "fedjob_operator",
@@ -18,7 +18,9 @@ DISTRIBUTIONS = {
     "images/aggregator": "fedjob_aggregator",
     "cli": "fedjob",
 }
-"""Folder and import name of each distribution."""
+"""Folder and import name of each package."""
+DISTRIBUTIONS = {folder: name for folder, name in PACKAGES.items() if folder not in ("agent", "workloads")}
+"""Those that can be installed. The others ship inside them."""
 _FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 _HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
@@ -72,7 +74,7 @@ def section(page: Path, heading: str) -> str:
 def source_modules() -> dict[str, Path]:
     """Return the file of each module of our packages, by its import name."""
     modules = {}
-    for folder in DISTRIBUTIONS:
+    for folder in PACKAGES:
         source = ROOT / folder / "src"
         for file in sorted(source.rglob("*.py")):
             path = file.relative_to(source).with_suffix("")

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import PureWindowsPath
 
 from tests.support.federations import Daemon
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import PACKAGES, ROOT
 
 INTERNET_SETTINGS = r"HKCU\Software\Microsoft\Windows\CurrentVersion\Internet Settings"
 
@@ -32,7 +32,7 @@ class Windows:
             "PYTHONIOENCODING": "utf-8",
         }
         self._env = ["env", "-i", *(f"{name}={value}" for name, value in variables.items())]
-        sources = [windows_path(ROOT / name / "src") for name in DISTRIBUTIONS]
+        sources = [windows_path(ROOT / name / "src") for name in PACKAGES]
         (home / "Lib/site-packages/fedjob.pth").write_text("\n".join(sources))
 
     def __enter__(self):

@@ -13,7 +13,7 @@ import pytest
 
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 from tests.support.cohorts import cohorts, study, write_table
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import PACKAGES, ROOT
 from tests.support.runs import Folder, fedjob, manifest, write_manifest
 
 pytestmark = pytest.mark.cold
@@ -53,12 +53,12 @@ class ReducedProduct:
     def __init__(self, folder, removed):
         self.folder = folder
         self.checkout = folder / "checkout"
-        for name in (*DISTRIBUTIONS, "docs", "crds", "charts", "tests/faults"):
+        for name in (*PACKAGES, "docs", "crds", "charts", "tests/faults"):
             shutil.copytree(ROOT / name, self.checkout / name)
         for name in ("pyproject.toml", "VERSION"):
             shutil.copy(ROOT / name, self.checkout)
         shutil.rmtree(self.checkout / f"workloads/src/fedjob_workloads/_{removed}")
-        self.sources = [str(self.checkout / name / "src") for name in DISTRIBUTIONS]
+        self.sources = [str(self.checkout / name / "src") for name in PACKAGES]
         for site, columns in cohorts("logistic").items():
             write_table(folder / f"{site}.csv", columns)
 

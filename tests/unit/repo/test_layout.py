@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.repository import DISTRIBUTIONS, ROOT, files
+from tests.support.repository import PACKAGES, ROOT, files
 
 PYTHON = [path for path in files() if path.suffix == ".py"]
 OWN_SUITE = Path("examples/13-own-analysis")
@@ -38,7 +38,7 @@ def test_every_folder_with_tests_is_a_package():
     assert missing == []
 
 
-@pytest.mark.parametrize(("folder", "name"), DISTRIBUTIONS.items())
+@pytest.mark.parametrize(("folder", "name"), PACKAGES.items())
 def test_every_distribution_has_one_typed_package_with_a_flat_name(folder, name):
     source = ROOT / folder / "src"
     packages = [path.name for path in source.iterdir() if path.is_dir() and not path.name.endswith(".egg-info")]
@@ -47,7 +47,7 @@ def test_every_distribution_has_one_typed_package_with_a_flat_name(folder, name)
 
 
 def test_no_two_modules_have_the_same_import_name():
-    names = [str(path.relative_to(Path(folder) / "src")) for folder in DISTRIBUTIONS for path in below(folder)]
+    names = [str(path.relative_to(Path(folder) / "src")) for folder in PACKAGES for path in below(folder)]
     assert len(set(names)) == len(names)
 
 
@@ -58,5 +58,5 @@ def below(folder: str) -> list[Path]:
 
 def test_modules_do_not_hide_the_standard_library():
     """A top-level module or package on our paths would shadow a standard library module of the same name."""
-    tops = {path.relative_to(Path(folder) / "src").parts[0] for folder in DISTRIBUTIONS for path in below(folder)}
+    tops = {path.relative_to(Path(folder) / "src").parts[0] for folder in PACKAGES for path in below(folder)}
     assert not {Path(top).stem for top in tops} & sys.stdlib_module_names

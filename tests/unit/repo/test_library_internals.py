@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tests.support.repository import DISTRIBUTIONS
+from tests.support.repository import PACKAGES
 from tests.unit.repo.test_requirements import project
 
 SERVERS = "fedjob_protocol._http.server and fedjob_aggregator._http.server"
@@ -41,7 +41,7 @@ def test_pickle_has_an_unpickler_in_python():
 
 @pytest.mark.parametrize("library", sorted({re.split(r"[.:]", name)[0].lower() for _, name, _ in USES}))
 def test_a_library_whose_private_classes_we_use_has_an_upper_bound(library):
-    tables = [file["project"] | file["tool"].get("fedjob", {}) for file in map(project, DISTRIBUTIONS)]
+    tables = [file.get("project", {}) | file["tool"].get("fedjob", {}) for file in map(project, PACKAGES)]
     lists = [
         part for table in tables for part in (table["dependencies"], *table.get("optional-dependencies", {}).values())
     ]

@@ -4,7 +4,7 @@ import ast
 import re
 
 from fedjob_protocol._packages import OUR_PACKAGES
-from tests.support.repository import DISTRIBUTIONS, ROOT, section, source_modules
+from tests.support.repository import PACKAGES, ROOT, section, source_modules
 
 MODULES = source_modules()
 DOTTED_PATH = re.compile(r"\b(?:fedjob_(?:protocol|workloads|operator|client|agent|aggregator)|fedjob\._\w+)(?:\.\w+)+")
@@ -23,7 +23,7 @@ def documented_paths():
 
 
 def test_our_packages_are_those_of_the_distributions():
-    assert set(DISTRIBUTIONS.values()) == OUR_PACKAGES
+    assert set(PACKAGES.values()) == OUR_PACKAGES
 
 
 def test_a_path_is_in_the_manual_or_has_one_underscore():

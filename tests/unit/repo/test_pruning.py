@@ -11,7 +11,7 @@ import pytest
 import xxhash._xxhash
 
 from images import prune
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import PACKAGES, ROOT
 
 RULES = {"big": prune.Rule(remove=("extra/*.py",), keep=("**/__init__.py",), needed=("core",))}
 
@@ -48,7 +48,7 @@ def test_a_module_that_needs_a_removed_one_stops_the_build(libraries, module):
 
 @pytest.mark.parametrize("package", ["kubernetes", "pyarrow"])
 def test_the_build_checks_every_module_that_our_programs_import(package):
-    sources = (file for folder in DISTRIBUTIONS for file in (ROOT / folder / "src").rglob("*.py"))
+    sources = (file for folder in PACKAGES for file in (ROOT / folder / "src").rglob("*.py"))
     statement = re.compile(rf"^ *(?:from|import) {package}\.([\w.]+)", re.MULTILINE)
     imported = {module for file in sources for module in statement.findall(file.read_text(encoding="utf-8"))}
     assert imported

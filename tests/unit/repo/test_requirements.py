@@ -13,7 +13,8 @@ from packaging.requirements import Requirement
 from packaging.version import Version
 
 from fedjob_protocol._codes.routes import __version__
-from tests.support.repository import DISTRIBUTIONS, ROOT, files
+from hatch_build import declared, expand
+from tests.support.repository import DISTRIBUTIONS, PACKAGES, ROOT, files
 
 RUN, DEV, ADAPTERS = "requirements/run.txt", "requirements/dev.txt", "requirements/adapters.txt"
 PLUGIN = "tests/support/device_plugin/requirements.txt"
@@ -198,3 +199,14 @@ def test_building_the_wheel_searches_no_folder_of_the_checkout(monkeypatch):
     monkeypatch.setattr(os, "scandir", noting)
     assert list(builder.recurse_selected_project_files()) == []
     assert searched
+
+
+@pytest.mark.parametrize("folder", PACKAGES)
+def test_a_package_declares_each_of_our_packages_that_it_imports(folder):
+    table = declared(ROOT / folder)
+    requirements = chain(table["dependencies"], *table.get("optional-dependencies", {}).values())
+    required_folders = {each.relative_to(ROOT).as_posix() for each in expand(requirements) if isinstance(each, Path)}
+    statement = re.compile(r"^ *(?:from|import) (fedjob\w*)", re.MULTILINE)
+    sources = (file.read_text(encoding="utf-8") for file in (ROOT / folder / "src").rglob("*.py"))
+    imported = {package for source in sources for package in statement.findall(source)}
+    assert imported <= {PACKAGES[each] for each in (folder, *required_folders)}

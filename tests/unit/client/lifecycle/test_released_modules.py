@@ -8,12 +8,12 @@ from PIL import Image
 from fedjob_client._datasets.examples import PromptAnswer
 from fedjob_client._lifecycle.pickling import loads
 from fedjob_client._lifecycle.stored_names import MOVED, MOVED_PACKAGES
-from tests.support.repository import DISTRIBUTIONS, ROOT
+from tests.support.repository import PACKAGES, ROOT
 
 
 def exists(module):
     """Look for the file, since importing a module of `torch` or `flower` would need that library."""
-    paths = [ROOT / name / "src" / module.replace(".", "/") for name in DISTRIBUTIONS]
+    paths = [ROOT / name / "src" / module.replace(".", "/") for name in PACKAGES]
     return any(path.with_suffix(".py").is_file() or (path / "__init__.py").is_file() for path in paths)
 
 
