@@ -31,14 +31,17 @@ class Rule:
 RULES: Final[Mapping[str, Rule]] = {
     # We send plain JSON, so the generated classes are not used. The package itself imports those of metadata.
     "kubernetes": Rule(
-        remove=("client/api/*.py", "client/models/*.py", "aio/client/api/*.py", "aio/client/models/*.py"),
+        remove=("client/api/*.py", "client/models/*.py", "aio"),
         keep=(
             "**/__init__.py",
             "client/models/v1_managed_fields_entry.py",
             "client/models/v1_object_meta.py",
             "client/models/v1_owner_reference.py",
         ),
-        needed=("aio.client.api_client", "aio.client.configuration", "aio.client.rest", "aio.config.kube_config"),
+        needed=(
+            *("client", "client.rest", "utils", "watch.watch"),
+            *("config", "config.exec_provider", "config.incluster_config", "config.kube_config"),
+        ),
     ),
     # Flight is an RPC framework. The other files only serve to compile against Arrow: the loader opens
     # libarrow_python.so.N, of which the wheel has two more copies. `import pyarrow` loads the library of Substrait,

@@ -25,11 +25,12 @@ _STOCK: Final = """
     pyreadstat python_calamine pythonjsonlogger requests rich rich_rst safetensors starlette tenacity threadpoolctl
     typing_extensions typing_inspection urllib3 uvicorn uvloop xxhash yaml yarl fedjob_workloads
     apprise jinja2 markdown markupsafe oauthlib psycopg psycopg_binary requests_oauthlib
+    aiohttp_retry dateutil durationpy fedjob_agent kubernetes ml_dtypes psutil socks sockshandler tzdata websocket
 """
 """Modules of requirements/image-client.txt; a test compares them."""
 _TORCH: Final = """
     accelerate cuda fsspec functorch google hf_xet httpcore2 httpx2 huggingface_hub kernels
-    mpmath networkx numba_cuda nvidia opacus opt_einsum peft psutil regex scipy sentencepiece setuptools shellingham
+    mpmath networkx numba_cuda nvidia opacus opt_einsum peft regex scipy sentencepiece setuptools shellingham
     sympy timm tokenizers tomlkit torch torchgen torchvision tqdm transformers triton truststore typer
 """
 """Modules that the image ``client-torch`` has in addition."""
