@@ -90,9 +90,7 @@ def test_an_editable_installation_uses_the_checkout(clone, user):
 
 
 def test_the_root_replaces_a_released_installation(released, clone, user):
-    user.install(
-        *(folder for folder in (f"./{each}" for each in PACKAGES) if (released / folder).is_dir()), cwd=released
-    )
+    user.install(*(f"./{folder}" for folder in PACKAGES if (released / folder).is_dir()), cwd=released)
     user.install(clone)  # pip would skip a git URL or a wheel while the version number is the same
     user.pip("check")
     installed = user.location("fedjob").parents[1]

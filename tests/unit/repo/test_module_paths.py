@@ -7,7 +7,9 @@ from fedjob_protocol._packages import OUR_PACKAGES
 from tests.support.repository import PACKAGES, ROOT, section, source_modules
 
 MODULES = source_modules()
-DOTTED_PATH = re.compile(r"\b(?:fedjob_(?:protocol|workloads|operator|client|agent|aggregator)|fedjob\._\w+)(?:\.\w+)+")
+DOTTED_PATH = re.compile(
+    r"\b(?:fedjob_(?:protocol|workloads|operator|client|agent|aggregator)|fedjob\._\w+)(?:\.\w+)++(?!\{)"
+)
 LOGGER_NAMES = {"fedjob_client.agent"}
 
 
