@@ -21,7 +21,7 @@ from typing import Any, Final, get_args
 from fedjob_client._cuda.choice import LINKS, NETWORKS
 from fedjob_client._differential.dense import LAYERS
 from fedjob_client._models.family import Family
-from fedjob_client._vectorize.dense.group import DENSE
+from fedjob_client._vectorize.group import DENSE
 from fedjob_protocol._registry.workloads import PartName
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms._traits import AVERAGING, ROBUST_AVERAGING

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._datasets.sparse import SparseRows
-from fedjob_client._vectorize.dense import group as _group
+from fedjob_client._vectorize import group as _group
 from fedjob_client._vectorize.dense import stacked_batches
 from fedjob_client.builtin import make_model
 from fedjob_client.data.dataset import Split

@@ -13,7 +13,7 @@ from fedjob_client._gpu import named
 from fedjob_client._training.training import announced_examples
 from fedjob_client._training.wrappers import inner_trainer, personal_of
 from fedjob_client._vectorize.cuda.groups import descent_on_gpu
-from fedjob_client._vectorize.dense.group import DenseGroup
+from fedjob_client._vectorize.group import DenseGroup
 from fedjob_client._vectorize.interface import Group, StackedUpdates
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import Cancelled, ClientError, GpuFailedError, SettingsError

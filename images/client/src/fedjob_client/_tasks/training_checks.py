@@ -9,7 +9,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
 from fedjob_client._tasks.lanes import has_groups, refusal
 from fedjob_client._training.wrappers import inner_trainer, table_of
-from fedjob_client._vectorize.dense.group import check_dense
+from fedjob_client._vectorize.group import check_dense
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import UnscaledError
 from fedjob_client.trainer import Trainer
