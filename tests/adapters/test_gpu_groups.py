@@ -5,8 +5,8 @@ import pytest
 import torch
 
 from fedjob_client._cuda import choice
-from fedjob_client._tasks.lanes import group_of
 from fedjob_client._vectorize.cuda.stacked_networks import StackedNetworks
+from fedjob_client._vectorize.group import Group
 from fedjob_client.trainer import TrainConfig
 from fedjob_protocol.config import Device
 from tests.support.groups import assert_independent, assert_like_the_loop, dense_trainers, random_model
@@ -30,6 +30,6 @@ def test_a_client_with_a_gpu_trains_there_with_the_result_of_the_loop(settings, 
     settings = settings | {"batch_size": 8, "learning_rate": 0.02}
     trainers, on_cpu = (dense_trainers("mlp", SIZES, device=at, hiddenSizes=[7, 6]) for at in (Device.GPU, Device.CPU))
     base = random_model(on_cpu[0])
-    assert issubclass(group_of(trainers[0], base, TrainConfig(round=1))._descent_class, StackedNetworks)
+    assert issubclass(Group(trainers[0], base, TrainConfig(round=1))._descent_class, StackedNetworks)
     assert_like_the_loop(trainers, base, on_cpu, **settings)
     assert_independent(trainers, base, **settings)

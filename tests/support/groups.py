@@ -4,17 +4,18 @@ import os
 from unittest import mock
 
 import numpy as np
+import pytest
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
-from fedjob_client._tasks.lanes import group_of
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._tasks.vectorized_round import GroupWork, compute_group
+from fedjob_client._tasks.vectorized_round import GroupWork
 from fedjob_client._tasks.work import RoundWork
 from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._vectorize.group import Group
 from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.settings import Settings
@@ -48,7 +49,7 @@ def updates(turns, base, training, *, clients=None, number=1, **model):
     with mock.patch.dict(os.environ):
         while missing := [client for client in clients if client not in found]:
             if isinstance(work, GroupWork):
-                found |= compute_group(turns, work, task, loaded, missing)
+                found |= work.compute_group(turns, task, loaded, missing, lambda: None)
             else:
                 found[missing[0]] = _in_loop(turns, work, task, loaded, missing[0])
     return {client: each if isinstance(each, TrainerFailed) else each[0] for client, each in found.items()}
@@ -89,7 +90,7 @@ def random_model(trainer):
 
 def together(trainers, base, places=None, **settings):
     """Train some of the trainers as one group; the seed of each is its place."""
-    group = group_of(trainers[0], base, TrainConfig(round=1, **settings))
+    group = Group(trainers[0], base, TrainConfig(round=1, **settings))
     places = range(len(trainers)) if places is None else places
     return group.train([group.lane(trainers[at], TrainConfig(round=1, seed=at, **settings)) for at in places])
 
@@ -104,10 +105,11 @@ def assert_like_the_loop(trainers, base, reference=None, **settings):
         for name, array in update.params.items():
             np.testing.assert_allclose(stack.deltas[name][at], array - base[name], rtol=1e-3, atol=2e-5)
         assert stack.examples[at] == update.num_examples
-        assert (stack.step_sizes and stack.step_sizes[at]) == update.step_sizes
-        for metrics, validation, expected in zip(stack.epochs[at], stack.validations[at], told, strict=True):
-            assert {**metrics, **validation}.keys() == expected.keys()
-            np.testing.assert_allclose([*map({**metrics, **validation}.get, expected)], [*expected.values()], rtol=1e-4)
+        assert {stack.step_sizes[at]} == set((update.step_sizes or {"": 0}).values())
+        assert stack.metrics[at] == pytest.approx(update.metrics, rel=1e-4)
+        for metrics, expected in zip(stack.epochs[at], told, strict=True):
+            assert metrics.keys() == expected.keys()
+            np.testing.assert_allclose([*map(metrics.get, expected)], [*expected.values()], rtol=1e-4)
 
 
 def assert_independent(trainers, base, **settings):

@@ -98,7 +98,7 @@ POINTS: Final[Mapping[str, Point]] = {
     "survey": Point(CLIENT, "fedjob_client._tasks.answering_site:AnsweringSite.summary"),
     "train": Point(CLIENT, "fedjob_client._tasks.training:train"),
     "query": Point(CLIENT, "fedjob_protocol._steps.step:RoundStep.answer_query"),
-    "lane": Point(CLIENT, "fedjob_client._tasks.vectorized_round:lane_of"),
+    "lane": Point(CLIENT, "fedjob_client._vectorize.group:Group.lane"),
     "epoch": Point(CLIENT, "fedjob_client._training.training:TrainingProgress.on_epoch"),
     "upload": Point(CLIENT, "fedjob_client._tasks.transfer.aggregator:Transfer.upload", flushes=True),
     "upload body": Point(CLIENT, "fedjob_client._tasks.transfer.session:UpdatePayload.write", flushes=True),

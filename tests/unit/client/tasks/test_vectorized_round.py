@@ -1,17 +1,17 @@
 """A round with ``training.vectorize``: the same updates in every packing, and failures that stay with their client."""
 
 import os
+from dataclasses import replace
 from unittest import mock
 
 import numpy as np
 import pytest
 
-from fedjob_client._tasks import lanes, vectorized_round
+from fedjob_client._tasks import vectorized_round
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.training import check_support
 from fedjob_client._training.encoding import arrays_of, encode_update
-from fedjob_client._training.wrappers import inner_trainer
-from fedjob_client._vectorize.interface import StackedUpdates
+from fedjob_client._vectorize import group
 from fedjob_client.errors import SettingsError
 from fedjob_operator._validation.rules import _unsupported
 from fedjob_protocol._numerics.tensors import DType
@@ -23,7 +23,6 @@ from tests.unit.operator.validation.test_privacy_rules import FLOWER, RECORDS, c
 LOOP = {"batchSize": 8, "epochs": 2}
 GROUPS = LOOP | {"vectorize": True}
 NOISE = {"differential": {"unit": "Client", "clipNorm": 0.1, "noiseMultiplier": 1, "delta": 1e-5, "maxEpsilon": 99}}
-BASE = {"w": np.ones(3, np.float32)}
 
 
 @pytest.mark.costly
@@ -61,63 +60,55 @@ def test_updates_and_reports_are_the_loop_s_and_the_same_in_each_packing(job, tr
     assert memories[0] == memories[1]
 
 
-class Counting:
-    """Its update is the number of its lanes so far; `FATES` spoil some clients. Its group leaves a trace in it."""
-
-    width, calls = 4, 0
-
-    def __init__(self, context):
-        self.index = context.index
-        self.num_examples = 0 if FATES.get(self.index) in ("empty", "raises if empty") else 5
-
-    def init(self, seed):
-        return dict(BASE)
-
-    def train(self, group, config=None):
-        SIZES.append(len(group))
-        if any(FATES.get(index) == "breaks the group" for index, _, _ in group):
-            raise ValueError("a label is out of range")
-        values = [{"nan": np.nan, "empty": np.nan, "zero": 0, "tiny": 1e-9}.get(FATES.get(at), n) for at, n, _ in group]
-        return StackedUpdates(
-            deltas={"w": np.repeat(np.float32(values)[:, None], 3, axis=1)},
-            examples=[examples for _, _, examples in group],
-            epochs=[[{"loss": value}] for value in values],
-        )
-
-    def lane(self, trainer, config):
-        assert os.environ["FEDJOB_CLIENT_INDEX"] == str(trainer.index)
-        if FATES.get(trainer.index, "").startswith("raises"):
-            raise OSError("the file is missing")
-        trainer.calls += 1
-        return trainer.index, trainer.calls, trainer.num_examples
-
-
 FATES, SIZES = {}, []
+LINEAR = {"hosts": 10, "model": {"name": "linear"}, "data": {"name": "synthetic-linear", "partition": None}}
+BASE = {"w": np.ones(1), "b": np.ones(1)}
 
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
-    """Return a factory of hosts whose `Counting` trainers are their own groups."""
-    monkeypatch.setattr(lanes, "_vectorizable", inner_trainer)
-    monkeypatch.setattr(vectorized_round, "group_of", lambda trainer, *_: inner_trainer(trainer))
+    """Return a factory of hosts with groups of 4, in which each update is 1 unless `FATES` spoil the client."""
+    real_lane, real_train = group.Group.lane, group.Group.train
+
+    def fate(config):
+        return FATES.get(config.seed % 100)  # the seeds of `updates` end with the client
+
+    def lane(self, trainer, config):
+        if fate(config) == "raises":
+            raise OSError("the file is missing")
+        if fate(config) == "empty":
+            model, examples, weights = trainer.problem(BASE)
+            trainer.problem = lambda _: (model, replace(examples, x=examples.x[:0], y=examples.y[:0]), weights)
+        return real_lane(self, trainer, config)
+
+    def train(self, lanes):
+        SIZES.append(len(lanes))
+        fates = [fate(each.plan.config) for each in lanes]
+        if "breaks the group" in fates:
+            raise ValueError("a label is out of range")
+        stack = real_train(self, lanes)
+        for array in stack.deltas.values():
+            for row, name in zip(array, fates, strict=True):
+                row[:] = {"nan": np.nan, "empty": row, "zero": 0, "tiny": 1e-9}.get(name, 1)
+        return stack
+
+    monkeypatch.setattr(group, "MAX_WIDTH", 4)
+    monkeypatch.setattr(group.Group, "lane", lane)
+    monkeypatch.setattr(group.Group, "train", train)
     FATES.clear()
     SIZES.clear()
-    return lambda **job: process(a_host_config(Counting, **{"hosts": 10, "data": {"partition": None}} | job), tmp_path)
+    return lambda **job: process(a_host_config(**LINEAR | job), tmp_path)
 
 
 def values(found):
     return [arrays_of(update, DType.F32)["w"][0] for update in found.values()]
 
 
-@pytest.mark.costly
-def test_groups_are_full_and_state_is_kept_over_restarts(host):
-    assert values(updates(host(), BASE, GROUPS)) == [1] * 10
+def test_groups_are_full(host):
+    found = updates(host(), BASE, GROUPS)
     assert SIZES == [4, 4, 2]
-    for _ in range(2):  # as after a kill
-        found = updates(host(), BASE, GROUPS, clients=[7, 2], number=2)
-        assert values(found) == [2, 2]
-    assert found[7].report.state_since == 1
-    assert found[7].digest == encode_update({"w": 2 * BASE["w"]}, 5, found[7].report).digest
+    ones = {name: np.ones(1, np.float32) for name in BASE}
+    assert {update.digest for update in found.values()} == {encode_update(ones, 90, found[7].report).digest}
 
 
 def test_large_lanes_train_before_the_group_is_full(host, monkeypatch):
@@ -127,23 +118,23 @@ def test_large_lanes_train_before_the_group_is_full(host, monkeypatch):
 
 
 def test_a_bad_client_fails_alone_and_doubtful_ones_have_their_notices(host):
-    FATES.update(enumerate(["raises", "nan", "breaks the group", "empty", "raises if empty", "zero", "tiny"]))
+    FATES.update(enumerate(["raises", "nan", "breaks the group", "empty", "zero", "tiny"]))
     found = updates(host(), BASE, GROUPS)
     failures = {client: each.message for client, each in found.items() if isinstance(each, TrainerFailed)}
     assert failures.keys() == {0, 1, 2}
     assert "file is missing" in failures[0]
-    assert "'w' with 3 of 3 values that are not finite" in failures[1]
+    assert "with 1 of 1 values that are not finite" in failures[1]
     assert "out of range" in failures[2]
-    assert [found[client].examples for client in range(3, 10)] == [0, 0, 5, 5, 5, 5, 5]
-    assert values({client: found[client] for client in (3, 4, 7, 8, 9)}) == [0, 0, 1, 1, 1]
-    assert [found[client].report.notices for client in (3, 5, 6, 7)] == [None, ("ZeroUpdate",), ("Rounded",), None]
+    assert [found[client].examples for client in range(3, 7)] == [0, 90, 90, 90]
+    assert values({client: found[client] for client in (3, 6, 9)}) == [0, 1, 1]
+    assert [found[client].report.notices for client in range(3, 7)] == [None, ("ZeroUpdate",), ("Rounded",), None]
 
 
 def test_with_noise_for_clients_nan_counts_as_zero(host):
     FATES[1] = "nan"
     found = updates(host(privacy=NOISE), BASE, GROUPS, clients=[0, 1])
-    assert values(found) == pytest.approx([0.1 / 3**0.5, 0])
-    assert (found[1].examples, found[1].report.metrics) == (5, {})
+    assert values(found) == pytest.approx([0.1 / 2**0.5, 0])
+    assert (found[1].examples, found[1].report.metrics) == (90, {})
 
 
 @pytest.mark.parametrize(

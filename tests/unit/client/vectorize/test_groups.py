@@ -8,12 +8,10 @@ import pytest
 from fedjob_client._datasets.sparse import SparseRows
 from fedjob_client._vectorize import group as _group
 from fedjob_client._vectorize.dense import stacked_batches
-from fedjob_client.builtin import make_model
 from fedjob_client.data.dataset import Split
-from fedjob_client.errors import Cancelled, SettingsError
-from fedjob_client.trainer import TrainConfig
+from fedjob_client.errors import Cancelled
 from fedjob_operator._validation.vectorize import DENSE_MODELS
-from fedjob_protocol._registry.builtin import MODELS
+from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
 from tests.support.groups import assert_independent, assert_like_the_loop, dense_trainers, random_model, together
 
@@ -68,8 +66,8 @@ def test_a_member_validates_after_each_epoch_with_the_same_bits(large, monkeypat
         trainer._BuiltinTrainer__validates = True
     assert_like_the_loop(trainers, base, **PLAIN, local_steps=7)
     watched = together(trainers, base, **PLAIN, local_steps=7)
-    assert "validation_loss" in watched.validations[0][-1]
-    assert (watched.epochs, watched.deltas["w"].tobytes()) == (plain.epochs, plain.deltas["w"].tobytes())
+    assert "validation_loss" in watched.epochs[0][-1]
+    assert (watched.metrics, watched.deltas["w"].tobytes()) == (plain.metrics, plain.deltas["w"].tobytes())
 
 
 def test_sparse_rows_give_the_bits_of_dense_ones():
@@ -102,11 +100,4 @@ def test_a_cancelled_group_stops():
 
 @pytest.mark.parametrize("name", [name for name in MODELS if not model_traits(name).data_set and name != "trees"])
 def test_the_operator_knows_which_models_have_groups(name):
-    def group():
-        return _group.DenseGroup(make_model(name), {"w": np.zeros(3)}, TrainConfig(round=1), None)
-
-    if name in DENSE_MODELS:
-        assert group().width > 1
-    else:
-        with pytest.raises(SettingsError, match=r"training\.vectorize: the model \w+ does not consist of dense layers"):
-            group()
+    assert issubclass(implementation(name), _group.DENSE) == (name in DENSE_MODELS)

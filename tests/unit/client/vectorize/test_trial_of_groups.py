@@ -33,7 +33,7 @@ def test_it_recommends_the_setting_only_if_it_pays(vectorize, alone, told, monke
 
     monkeypatch.setattr(groups, "time", clock)
     monkeypatch.setattr(groups, "trained", taking(alone / 3, groups.trained))
-    monkeypatch.setattr(groups, "train_lanes", taking(1, groups.train_lanes))
+    monkeypatch.setattr(groups.Group, "train", taking(1, groups.Group.train))
     host = a_host_config(training={"vectorize": vectorize})
     with mock.patch.dict(os.environ):
         groups.tell_gain(host, initial_model(host), None)

@@ -15,10 +15,10 @@ from typing import Any, Final
 
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
-from fedjob_client._tasks.lanes import Lane, group_of, lane_of, train_lanes
+from fedjob_client._tasks.training_checks import check_job
 from fedjob_client._training.copies import lent
 from fedjob_client._training.training import trained
-from fedjob_client._vectorize.interface import Group
+from fedjob_client._vectorize.group import Group
 from fedjob_client.errors import Cancelled
 from fedjob_client.settings import trial_settings
 from fedjob_client.trainer import Params, TrainConfig
@@ -64,19 +64,19 @@ class _Race:
 
     def __init__(self, host: ClientConfig, folder: Path, base: Params, preparation: Preparation | None) -> None:
         assert host.training is not None
+        check_job(host)
         self._clients = HostedClients(host, trial_settings(folder))
         self._base = base
         self._training = host.training
         self._call = partial(self._clients.call, step=(1, 0), preparation=preparation)  # as the training of round 1
         # An algorithm such as Scaffold corrects the gradients. An empty correction stands in for its own.
         self._correction: Params | None = {} if host.traits.needs_sgd else None
-        self._group: Group | None = None
         self._indices = self._clients.indices
         self._deadline = 0.0
+        self._group = self._call(host.index, lambda job: Group(job.inner, base, self._config(job)))
 
     def seconds(self) -> tuple[int, float, float]:
         """Return a number of clients, and their best times one by one and together. Raises `Cancelled` if too slow."""
-        self._call(self._indices[0], lambda job: group_of(job.trainer, self._base, self._config(job)))  # may refuse
         self._timed(self._choose_clients)
         passes = [(self._timed(self._one_by_one), self._timed(self._together)) for _ in range(PASSES)]
         return len(self._indices), min(alone for alone, _ in passes), min(together for _, together in passes)
@@ -111,18 +111,7 @@ class _Race:
         trained(job.trainer, lent(job.trainer, self._base, "train"), self._config(job))
 
     def _together(self) -> None:
-        lanes = list[Lane]()
-        self._group = None
-        for index in self._indices:
-            group, lane = self._call(index, self._lane)
-            if lane:
-                lanes.append(lane)
-            is_last = index == self._indices[-1]
-            if lanes and (len(lanes) == group.width or is_last):
-                train_lanes(group, lanes)
-                lanes = []
-
-    def _lane(self, job: Loaded) -> tuple[Group, Lane | None]:
-        config = self._config(job)
-        self._group = self._group or group_of(job.trainer, self._base, config)
-        return self._group, lane_of(self._group, job.trainer, config)
+        group = self._group
+        for begin in range(0, len(self._indices), group.width):
+            indices = self._indices[begin : begin + group.width]
+            group.train([self._call(index, lambda job: group.lane(job.inner, self._config(job))) for index in indices])

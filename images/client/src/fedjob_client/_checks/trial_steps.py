@@ -82,8 +82,7 @@ class Trial:
 
 def run_steps(config: ClientConfig, training: TrainingConfig, options: TrialOptions) -> Trial:
     """Call the trainer, and print the result of each step."""
-    if config.privacy and config.privacy.differential:
-        check_settings(config, config.privacy.differential.unit)
+    check_settings(config)
     traits = config.traits
     index = config.index
     results: dict[str, Any] = {}

@@ -4,15 +4,19 @@ The client clips its update before the upload, and the aggregator adds the noise
 bytes in blocks: a header, and then the values in float32.
 """
 
+import logging
 from dataclasses import replace
 
 import numpy as np
 
 from fedjob_client._training.encoding import EncodedUpdate, encode_update
+from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Params
 from fedjob_protocol._numerics.clipping import clipping
 from fedjob_protocol._numerics.tensors import xxh3_of
 from fedjob_protocol.aggregator_api import TrainingReport
+
+_log = logging.getLogger(__name__)
 
 
 def clipped(update: EncodedUpdate, clip_norm: float) -> EncodedUpdate:
@@ -27,6 +31,9 @@ def clipped(update: EncodedUpdate, clip_norm: float) -> EncodedUpdate:
     return replace(update, blocks=blocks, digest=xxh3_of(blocks))
 
 
-def zero_update(base: Params, examples: int, report: TrainingReport) -> EncodedUpdate:
-    """Return an update that changes nothing."""
+def zero_update(
+    error: NonFiniteError, number: int, base: Params, examples: int, report: TrainingReport
+) -> EncodedUpdate:
+    """Return an update that changes nothing, since a failed round would tell the server about the data."""
+    _log.warning("round %d: the update counts as zero: %s", number, error)
     return encode_update({name: np.zeros(array.shape, np.float32) for name, array in base.items()}, examples, report)

@@ -18,7 +18,7 @@ from fedjob_client._training.torch_lookup import is_torch_subclass, torch_traine
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.trainer import ClientContext, Params, TrainConfig, Trainer, Update, load_trainer, make_trainer
-from fedjob_protocol._privacy.settings import PrivacyUnit
+from fedjob_protocol._privacy.settings import Differential, PrivacyUnit
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import TABLE, Outcome
 from fedjob_protocol.config import ClientConfig, Device
@@ -34,8 +34,11 @@ _methods: dict[int, Any] = {}
 """By the ``id`` of a trainer that has passed the checks: the way to compute its per-example gradients."""
 
 
-def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
-    """Raise `UnsupportedError` for a job that cannot have differential privacy, whatever the data."""
+def check_settings(config: ClientConfig) -> Differential | None:
+    """Return a job's differential privacy, if any; raise `UnsupportedError` if it cannot have it, whatever the data."""
+    if config.privacy is None or config.privacy.differential is None:
+        return None
+    unit = config.privacy.differential.unit
     if config.traits.has_site_code:  # the algorithm computes more at the sites than an update
         name = config.site_algorithm.name
         raise UnsupportedError(f"privacy.differential: {name} sends exact sums; use another strategy")
@@ -60,6 +63,7 @@ def check_settings(config: ClientConfig, unit: PrivacyUnit) -> None:
         raise UnsupportedError(
             "privacy.differential: classWeights: Balanced needs exact counts; give the weights as numbers"
         )
+    return config.privacy.differential
 
 
 def _check_built_in(config: ClientConfig) -> None:

@@ -149,7 +149,7 @@ class Service:
         self.host = host
         turns = Turns(host.clients, os.environ.get(TERMINATION_LOG_VARIABLE), worker=self.worker)
         self._take_steps(turns, config=host.config, asked=host.config, party=host.party)
-        self.steps.observe = lambda job, _: host.observe(job)
+        self.steps.observe = host.observe
 
     def _begin(self, loaded: Loaded, asked: ClientConfig, party: Party | None) -> None:
         """Start to work for a job; ``asked`` is its configuration before the site's policy was applied."""

@@ -33,7 +33,6 @@ from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.vectorized_round import GroupWork, trains_together
 from fedjob_client._tasks.work import RoundWork, StatisticWork, Work
-from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.training import TrainingProgress
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.client_api import Destination, TaskState
@@ -58,8 +57,8 @@ class Steps:
     site: SitePolicy = field(default_factory=SitePolicy)
     handshake: Handshake | None = None
     """This party's exchange of masks, if the job has secure sums."""
-    observe: Callable[[Loaded, EncodedUpdate | None], None] = lambda *_: None
-    """Called with a client's job and its update, in the trainers' thread; with ``None`` if a group computes that."""
+    observe: Callable[[Loaded], None] = lambda _: None
+    """Called with each client's job after its training, in the trainers' thread."""
     is_member: bool = False
     """True at a site, which tells neither steps nor the loss within an epoch."""
     round: Runner | None = field(default=None, init=False)
@@ -217,7 +216,7 @@ class Steps:
         if _is_statistic(posted):
             return StatisticWork(posted, self.site, self.recorder)
         if trains_together(self.config, posted):
-            return GroupWork(posted, self.site, self.recorder, lambda job: self.observe(job, None))
+            return GroupWork(posted, self.site, self.recorder, self.observe)
         return RoundWork(posted, self.site, self.recorder, self.observe)
 
     def _delivery(self, posted: StepTask) -> Delivery:

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from fedjob_client._tasks import machine
@@ -25,7 +26,7 @@ from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._tasks.turns import Turns
-from fedjob_client._tasks.vectorized_round import GroupWork, Outcome, compute_group
+from fedjob_client._tasks.vectorized_round import GroupWork, Outcome
 from fedjob_client._tasks.work import Work
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
@@ -173,14 +174,13 @@ class Runner:
         task = self.posted
         model = self._model
         work = self.work
-        is_group = isinstance(work, GroupWork)
-        work.progress = TrainingProgress(client=None if is_group else client)
+        work.progress = TrainingProgress(client=None if isinstance(work, GroupWork) else client)
         try:
-            if is_group:
-                turns = self._turns
+            if isinstance(work, GroupWork):
+                assert model is not None
                 clients = list(self.delivery.missing)
-                terms = self.delivery.terms
-                return await turns.worker.run(lambda: compute_group(turns, work, task, model, clients, terms))
+                compute = partial(work.compute_group, self._turns, task, model, clients, self.delivery.terms)
+                return await self._turns.worker.run(compute)
             outcome = await self._turns.call(
                 client,
                 work.title,

@@ -7,7 +7,6 @@ A client calls `admit` at its start, `initial_for` in round 0, and `train_for` i
 An update's *meaning* is a signature of the trainer's classes and frozen weights, in which all clients have to agree.
 """
 
-import logging
 import time
 from dataclasses import replace
 from functools import partial
@@ -53,8 +52,6 @@ _HIDDEN_STEPS: Final = {
 }
 """The libraries whose steps an algorithm cannot correct or count, by the module of their adapter's ``train``."""
 
-_log = logging.getLogger(__name__)
-
 
 def admit(job: Loaded, *, may_create_ledger: bool) -> None:
     """Refuse a job at its start if its privacy or its strategy cannot be kept. Each training checks the same again.
@@ -74,7 +71,7 @@ def open_ledgers(job: Loaded, *, may_create: bool) -> None:
 
 def check_support(job: Loaded) -> Differential | None:
     """Return the job's differential privacy, if any; raise `ClientError` if settings or trainer do not support it."""
-    settings = _checked_settings(job)
+    settings = check_settings(job.config)
     check_training(job)
     check_gpu_use(job.config.device, job.trainer)
     if job.config.traits.needs_sgd and job.config.trainer and not is_script(job.config.trainer):
@@ -87,7 +84,7 @@ def check_support(job: Loaded) -> Differential | None:
 
 def initial_for(job: Loaded, trainer: Trainer, given: LoadedModel | None, task: StepTask) -> EncodedUpdate:
     """Create the initial model, perhaps from a ``given`` checkpoint, unless it would reveal the data."""
-    settings = _checked_settings(job)
+    settings = check_settings(job.config)
     update = initial(trainer, given, task)
     has_custom_trainer = bool(job.config.trainer)
     if has_custom_trainer:  # its LoRA adapter has to load outside the job; a built-in model is exported whole
@@ -112,7 +109,7 @@ def train_for(
 def _train(
     job: Loaded, trainer: Trainer, base: LoadedModel, round_number: int, task: TrainTask, progress: TrainingProgress
 ) -> EncodedUpdate:
-    settings = _checked_settings(job)
+    settings = check_settings(job.config)
     if settings is not None and settings.unit is PrivacyUnit.RECORD:  # a repetition would have other noise
         return _train_with_noise(job, settings, trainer, base, round_number, task, progress)
     config = job.config
@@ -139,13 +136,6 @@ def _check_steps_visible(factory: object) -> None:
     module = getattr(train_method, "__module__", "")
     if library := _HIDDEN_STEPS.get(module):
         raise needs_sgd(f"{library} hide theirs", "use a built-in model or TorchTrainer")
-
-
-def _checked_settings(job: Loaded) -> Differential | None:
-    settings = job.config.privacy.differential if job.config.privacy else None
-    if settings is not None:
-        check_settings(job.config, settings.unit)
-    return settings
 
 
 def budget_of(job: Loaded, settings: Differential) -> Budget:
@@ -203,8 +193,7 @@ def _train_clipped(
     began = time.perf_counter()
     try:
         return clipped(without_weights(train(trainer, base, round_number, task, progress)), settings.clip_norm)
-    except NonFiniteError as error:  # a failure would tell the server something about the data
-        _log.warning("round %d: the update counts as zero: %s", round_number, error)
-    seconds = round(time.perf_counter() - began, 6)
-    report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(trainer)))
-    return zero_update(base.params, announced_examples(trainer) or 1, report)
+    except NonFiniteError as error:
+        seconds = round(time.perf_counter() - began, 6)
+        report = TrainingReport(train_seconds=seconds, machine=hardware(trainer_backend(trainer)))
+        return zero_update(error, round_number, base.params, announced_examples(trainer) or 1, report)

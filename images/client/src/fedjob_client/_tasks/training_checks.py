@@ -7,11 +7,10 @@ import numpy as np
 from fedjob_client._adapter import adapted_class
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._tasks.lanes import has_groups, refusal
 from fedjob_client._training.wrappers import inner_trainer, table_of
-from fedjob_client._vectorize.group import check_dense
+from fedjob_client._vectorize.group import DENSE
 from fedjob_client.builtin import BuiltinTrainer
-from fedjob_client.errors import UnscaledError
+from fedjob_client.errors import SettingsError, UnscaledError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import implementation
@@ -56,12 +55,23 @@ def check_scales(config: ClientConfig, trainer: Trainer, training: TrainingConfi
         raise UnscaledError(problem, f"column {column!r} has values of about {scale:.2g}")
 
 
+def has_groups(config: ClientConfig, training: TrainingConfig | None) -> bool:
+    """Return whether a job's clients train together. A custom trainer has its ordinary loop, also with the setting."""
+    return config.trainer is None and bool(training and training.vectorize)
+
+
 def check_job(config: ClientConfig) -> None:
     """Refuse a job that cannot be vectorized. The operator does too, but a site's privacy must not depend on it."""
     if differential(config.privacy, PrivacyUnit.RECORD):
-        raise refusal("differential privacy for records has its own training loop")
+        raise _refusal("differential privacy for records has its own training loop")
     if config.model.exclude:
-        raise refusal("a group has no layers that stay at each client, as model.exclude asks")
+        raise _refusal("a group has no layers that stay at each client, as model.exclude asks")
     if config.traits.has_queries or not config.traits.trains:
-        raise refusal(f"{config.site_algorithm.name} does not just train a model at the sites")
-    check_dense(implementation(config.model.name))
+        raise _refusal(f"{config.site_algorithm.name} does not just train a model at the sites")
+    model_class = implementation(config.model.name)
+    if not issubclass(model_class, DENSE):
+        raise _refusal(f"the model {model_class.__name__} does not consist of dense layers over independent rows")
+
+
+def _refusal(cause: str) -> SettingsError:
+    return SettingsError(f"training.vectorize: {cause}; remove the setting")

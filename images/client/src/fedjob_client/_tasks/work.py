@@ -19,7 +19,6 @@ from fedjob_client._lifecycle.state_files import EVALUATION, EXTRA_EVALUATION, T
 from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.answering_site import AnsweringSite
-from fedjob_client._tasks.guests import check_guest
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import initial_for, train_for
 from fedjob_client._training.encoding import EncodedUpdate
@@ -70,14 +69,10 @@ class Work(ABC):
 
 
 class RoundWork(Work):
-    """Computes updates; in round 0 the initial model. ``observe`` is called with a client's job and its update."""
+    """Computes updates; in round 0 the initial model. ``observe`` is called with each job that has trained."""
 
     def __init__(
-        self,
-        task: StepTask,
-        site: SitePolicy,
-        recorder: MetricsRecorder,
-        observe: Callable[[Loaded, EncodedUpdate], None],
+        self, task: StepTask, site: SitePolicy, recorder: MetricsRecorder, observe: Callable[[Loaded], None]
     ) -> None:
         super().__init__(site, recorder)
         self.title = f"round {task.round}: training"
@@ -120,7 +115,6 @@ class RoundWork(Work):
 
     @override
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> EncodedUpdate:
-        progress = self.progress
         recorder = self._recorder
         is_initial = task.round == 0
         try:
@@ -133,16 +127,20 @@ class RoundWork(Work):
             recorder.trainings.labels(backend=backend).inc()
         if is_initial and job.context.is_member:
             _check_size(update, self._site)
+        self._observe(job)
+        return self._release(update)
+
+    def _release(self, update: EncodedUpdate) -> EncodedUpdate:
+        """Remove the metrics that the site's policy hides from a finished update, and record the others."""
         update = replace(update, report=self._site.shown_report(update.report))
-        progress.metrics = update.report.metrics or progress.metrics
-        recorder.model.values = update.report.metrics
-        self._observe(job, update)
+        self.progress.metrics = update.report.metrics or self.progress.metrics
+        self._recorder.model.values = update.report.metrics
         return update
 
     def _check_training(self, job: Loaded, task: StepTask) -> None:
         assert task.config is not None
         self._check_rows(job, task)
-        check_guest(job, task)
+        _check_guest(job, task)
         check_epochs(self._site, task.config.epochs, job.config)
         if job.context.is_member:
             check_steps(self._site, task.config.local_steps, job.config)
@@ -172,6 +170,19 @@ def state_step(task: StepTask) -> tuple[int, int] | None:
     if task.destination is not None:
         return (task.round, TRAINING)
     return (task.round, EXTRA_EVALUATION if task.is_extra else EVALUATION) if task.origin else None
+
+
+def _check_guest(job: Loaded, task: StepTask) -> None:
+    """Raise `DataError` if a guest has another number of examples here than its own host has counted."""
+    expected = task.guests.get(job.config.index) if task.guests else None
+    if expected is None or job.table is not None:  # a table was counted before the survey's rules applied
+        return
+    found = announced_examples(job.trainer)
+    if found != expected:
+        raise DataError(
+            f"client {job.config.index} has {expected} examples at its own worker, but {found} at another; give all "
+            "workers of the group the same data, or set `stateless: false` for it"
+        )
 
 
 def _check_size(model: EncodedUpdate, site: SitePolicy) -> None:

@@ -9,8 +9,8 @@ are read (`fedjob_protocol._numerics.halves`).
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import accumulate
 from typing import TypeVar
@@ -72,8 +72,13 @@ def encode_update(
         metadata.update(preparation.metadata)
     if description:
         metadata.update(description.metadata)
-    blocks = tuple(encode_chunks(arrays, metadata))
-    size = sum(len(block) for block in blocks)
+    return from_blocks(encode_chunks(arrays, metadata), examples, report)
+
+
+def from_blocks(blocks: Iterable[memoryview], examples: int, report: TrainingReport) -> EncodedUpdate:
+    """Return the update that consists of some blocks of memory."""
+    blocks = tuple(blocks)
+    size = sum(map(len, blocks))
     return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
 
 
@@ -81,10 +86,8 @@ def encode_weights(arrays: Params, base: LoadedModel, examples: int, report: Tra
     """Encode an update in which tensors of 16 bits are the trained weights."""
     if not any(map(half_type, arrays.values())):
         return encode_update(arrays, examples, report)
-    blocks = tuple(encode_chunks(arrays, {HALVES_KEY: base.digest}))
-    size = sum(map(len, blocks))
-    digest = xxh3_of(blocks)
-    return EncodedUpdate(blocks=blocks, size=size, digest=digest, examples=examples, report=report, base=base.params)
+    update = from_blocks(encode_chunks(arrays, {HALVES_KEY: base.digest}), examples, report)
+    return replace(update, base=base.params)
 
 
 def without_weights(update: EncodedUpdate) -> EncodedUpdate:
@@ -106,9 +109,8 @@ def without_weights(update: EncodedUpdate) -> EncodedUpdate:
 
 def encoded_bytes(*parts: memoryview) -> EncodedUpdate:
     """Wrap plain bytes, such as a partial sum, for an upload without examples or report."""
-    blocks = tuple(part[start : start + BLOCK_BYTES] for part in parts for start in range(0, len(part), BLOCK_BYTES))
-    size = sum(map(len, parts))
-    return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=0, report=TrainingReport())
+    blocks = (part[start : start + BLOCK_BYTES] for part in parts for start in range(0, len(part), BLOCK_BYTES))
+    return from_blocks(blocks, examples=0, report=TrainingReport())
 
 
 def header_of(update: EncodedUpdate) -> Header:

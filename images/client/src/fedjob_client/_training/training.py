@@ -277,19 +277,13 @@ def _train_once(
     # Drop the trainer's dict of arrays. An array that nothing else refers to is then overwritten with its delta.
     update = Update(delta={}, num_examples=update.num_examples, metrics=update.metrics, step_sizes=update.step_sizes)
     _subtract(delta, base.params if is_whole else None)
-    metrics, left_out = finite_metrics(update.metrics if update.num_examples else {})
-    if left_out:
-        _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
-    words = metrics_text(metrics)
-    _log.info("round %d: trained on %d examples in %.2f s: %s", round_number, update.num_examples, seconds, words)
-    if rounded := rounded_away(delta, base.params, round_number):
-        _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
-    notices = notices_of(
-        metrics,
-        left_out,
-        is_secret=privacy_source() is not None,  # a library for differential privacy is loaded
-        is_rounded=bool(rounded),
-        is_zero=bool(update.num_examples) and _is_zero(delta, base.params),
+    metrics, notices = reviewed(
+        update.metrics if update.num_examples else {},
+        round_number=round_number,
+        examples=update.num_examples,
+        seconds=seconds,
+        rounded=rounded_away(delta, base.params, round_number),
+        is_zero=_is_zero(delta, base.params),
     )
     report = TrainingReport(
         notices=notices,
@@ -301,31 +295,37 @@ def _train_once(
     )
     sizes = {}
     if correction is not None and update.num_examples:
-        sizes = checked_step_sizes(update.step_sizes, delta)
+        sizes = _checked_step_sizes(update.step_sizes, delta)
     return Training(update=delta, examples=int(update.num_examples), metrics=metrics, step_sizes=sizes), report
 
 
-def notices_of(
-    metrics: Metrics,
-    left_out: list[str],
-    *,
-    is_secret: bool,
-    is_rounded: bool,
-    is_zero: bool,
-) -> tuple[Notice, ...] | None:
-    """Return the notices of a training. ``metrics`` are its finite ones, and ``left_out`` names the others."""
+def reviewed(
+    returned: Mapping[str, Any], *, round_number: int, examples: int, seconds: float, rounded: list[str], is_zero: bool
+) -> tuple[Metrics, tuple[Notice, ...] | None]:
+    """Log the end of a training, and return the finite ones of its ``returned`` metrics, and its notices.
+
+    ``rounded`` has the result of `rounded_away`, and ``is_zero`` says that the update changes nothing.
+    """
+    metrics, left_out = finite_metrics(returned)
+    if left_out:
+        _log.warning("round %d: ignoring metrics that are not finite: %s", round_number, left_out)
+    if _log.isEnabledFor(logging.INFO):  # a host with thousands of clients saves the time for the text
+        _log.info(
+            "round %d: trained on %d examples in %.2f s: %s", round_number, examples, seconds, metrics_text(metrics)
+        )
     notices = []
-    if is_secret:
+    if privacy_source():  # a library for differential privacy is loaded
         notices.append(Notice.SECRET_NOISE)
     if nondeterminism.causes():
         notices.append(Notice.NOT_DETERMINISTIC)
-    if is_rounded:
+    if rounded:
+        _log.info("round %d: rounding loses a part of the change of %s", round_number, shortened(rounded, MAX_NAMED))
         notices.append(Notice.ROUNDED)
-    if is_zero:
+    if is_zero and examples:
         notices += [Notice.ZERO_UPDATE] if metrics else [Notice.ZERO_UPDATE, Notice.IDLE]
     if any(map(is_loss, left_out)) and not any(map(is_loss, metrics)):
         notices.append(Notice.NON_FINITE_LOSS)
-    return tuple(notices) or None
+    return metrics, tuple(notices) or None
 
 
 def _watched_training(trainer: Trainer, params: Params, config: TrainConfig) -> tuple[Update, list[str]]:
@@ -344,7 +344,7 @@ def _is_zero(delta: Params, base: Params) -> bool:
     return not any(steps_of(delta[name], base[name]).any() for name in delta)
 
 
-def checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
+def _checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
     """Return the step sizes of the tensors that have moved; raise `TrainerError` if they are not valid."""
     sizes = {name: float(size) for name, size in (given or {}).items() if name in delta}
     if not sizes or not all(0 <= size < math.inf for size in sizes.values()):

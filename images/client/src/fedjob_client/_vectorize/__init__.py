@@ -5,6 +5,6 @@ is the client. Its *width* is the most lanes that train together. A client's res
 the digest does not depend on how clients are packed into processes. A *chunk* holds the padded batches of some
 consecutive steps.
 
-Only the built-in models have groups: `dense` has the one for CPUs, and `cuda` its variants for GPUs. No trainer imports
-this folder. Start with `interface`.
+Only the built-in dense models have groups. `dense` takes their steps on a CPU, and `cuda` on a GPU. No trainer imports
+this folder. Start with `group`.
 """

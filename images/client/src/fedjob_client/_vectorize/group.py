@@ -1,27 +1,27 @@
 """Train many clients of a built-in regression or perceptron at once, for ``training.vectorize``.
 
-In each round, the task runner calls `DenseGroup.lane` for every client, which collects its examples and settings in a
-lane. `DenseGroup.train` then stacks the lanes whose batches have the same length, and runs one gradient descent over
-each stack. A client with very large batches gains nothing from that, and trains alone.
+In each round, `Group.lane` collects the examples and settings of every client in its *lane*. `Group.train` then stacks
+the lanes whose batches have the same length, and runs one gradient descent over each stack. A client with very large
+batches gains nothing from that, and trains alone.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 
 from fedjob_client._adapter import adapter_of
+from fedjob_client._gpu import named
 from fedjob_client._models.family import Glm
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.mlp import Mlp
-from fedjob_client._models.model import Model, Validate
+from fedjob_client._models.model import Validate
 from fedjob_client._models.softmax import SoftmaxRegression
+from fedjob_client._vectorize.cuda.groups import descent_on_gpu
 from fedjob_client._vectorize.dense.stacked_batches import BatchPlan, chunks
 from fedjob_client._vectorize.dense.stacked_descent import StackedDescent
-from fedjob_client._vectorize.interface import StackedUpdates
-from fedjob_client.builtin import _step_size
-from fedjob_client.errors import SettingsError
+from fedjob_client.builtin import BuiltinTrainer, _step_size
 from fedjob_client.trainer import Array, Metrics, Params, TrainConfig
 
 DENSE: Final = (Glm, LinearRegression, SoftmaxRegression, Mlp)
@@ -33,26 +33,37 @@ GPU_VALUES: Final = 1 << 24
 """The most parameters of all stacked models on a GPU."""
 LARGE_BATCH: Final = 1 << 18
 """A client whose batches have this many input values keeps a core or a GPU busy by itself."""
-VALIDATION: Final = "validation_"
-"""The prefix of metrics over the held-out examples."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StackedUpdates:
+    """The trainings of some clients, in the order of their lanes."""
+
+    deltas: Params
+    """For each tensor of the model, the differences in float32, with the clients as the first axis."""
+    examples: Sequence[int]
+    metrics: Sequence[Metrics]
+    epochs: Sequence[Sequence[Metrics]]
+    """For each client, the metrics of its epochs, with any over its held-out examples."""
+    step_sizes: Sequence[float]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Trained:
-    """One client's trained parameters, and its training and validation metrics by epoch."""
+    """One client's part of `StackedUpdates`."""
 
     params: Params
+    metrics: Metrics
     epochs: list[Metrics]
-    validations: list[Metrics]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Lane:
+class Lane:
     """One client's input to the group."""
 
     plan: BatchPlan
-    step_size: float | None
-    """The total size of the client's steps, which an algorithm with a correction needs, such as Scaffold."""
+    step_size: float
+    """The total size of the client's steps if an algorithm corrects them, as Scaffold does; otherwise 0."""
     validate: Validate | None
     """Computes the metrics over the held-out examples after each epoch, if the job asks for them."""
     trained: _Trained | None = None
@@ -66,29 +77,18 @@ class _Lane:
         return int(stored.nbytes)
 
 
-def check_dense(model_class: type) -> None:
-    """Raise `SettingsError` if a built-in model cannot be vectorized."""
-    if not issubclass(model_class, DENSE):
-        cause = f"the model {model_class.__name__} does not consist of dense layers over independent rows"
-        raise SettingsError(f"training.vectorize: {cause}; remove the setting")
-
-
-class DenseGroup:
-    """Implements `Group` for the clients of `fedjob_client.builtin.BuiltinTrainer`.
+class Group:
+    """Trains clients of one round together. A client's update has the same bits whichever others train with it.
 
     Args:
-        model: The built-in model.
+        trainer: The trainer of any of the clients, whose model is one of `DENSE`.
         params: The round's parameters, from which all clients start.
         config: The settings that all clients share.
-        on_gpu: The class that trains on a GPU; ``None`` for the CPU.
-
-    Raises:
-        SettingsError: The model cannot be vectorized.
     """
 
-    def __init__(self, model: Model, params: Params, config: TrainConfig, on_gpu: type[StackedDescent] | None) -> None:
-        check_dense(type(model))
-        self._model = model
+    def __init__(self, trainer: BuiltinTrainer, params: Params, config: TrainConfig) -> None:
+        self._model, _examples, _class_weights = trainer.problem(params)
+        on_gpu = descent_on_gpu(self._model) if trainer.backend == "gpu" else None
         self._params = params
         self._config = config
         self._descent_class = on_gpu or StackedDescent
@@ -98,40 +98,37 @@ class DenseGroup:
         self.width = min(fitting_models, MAX_WIDTH)
         """The number of clients that train at once."""
 
-    def lane(self, trainer: Any, config: TrainConfig) -> _Lane:
+    def lane(self, trainer: BuiltinTrainer, config: TrainConfig) -> Lane:
         """Return a client's examples and settings. A client with large batches trains here, alone."""
         _model, examples, class_weights = trainer.problem(self._params)
         plan = BatchPlan(examples=examples, class_weights=class_weights, config=config)
-        step_size = None
-        if config.correction is not None:
-            step_size = _step_size(config, len(examples))
-        lane = _Lane(plan=plan, step_size=step_size, validate=adapter_of(trainer).validation())
+        is_corrected = config.correction is not None and len(examples) > 0
+        step_size = _step_size(config, len(examples)) if is_corrected else 0.0
+        lane = Lane(plan=plan, step_size=step_size, validate=adapter_of(trainer).validation())
         if not len(examples):
-            return replace(lane, trained=_Trained(params=self._params, epochs=[], validations=[]))
+            return replace(lane, trained=_Trained(params=self._params, metrics={}, epochs=[]))
         batch_rows = min(len(examples), config.batch_size)
         feature_count = examples.x.shape[1]
         if batch_rows * feature_count >= LARGE_BATCH:
             return replace(lane, trained=self._train_alone(trainer, config))
         return lane
 
-    def train(self, lanes: Sequence[_Lane]) -> StackedUpdates:
+    def train(self, lanes: Sequence[Lane]) -> StackedUpdates:
         """Train the lanes that have no result yet, and return the updates of all."""
         by_position = {position: lane.trained for position, lane in enumerate(lanes) if lane.trained}
-        with np.errstate(over="ignore", invalid="ignore", divide="ignore"):  # the results are checked as a whole
+        # NumPy need not warn, since the results are checked as a whole.
+        with named("training on the GPU"), np.errstate(over="ignore", invalid="ignore", divide="ignore"):
             for positions in _stacks(lanes):
                 stack = [lanes[position] for position in positions]
                 by_position.update(zip(positions, self._train_stack(stack), strict=True))
             results = [by_position[position] for position in range(len(lanes))]
             deltas = {name: self._deltas(name, results) for name in self._params}
-        step_sizes = None
-        if self._config.correction is not None:
-            step_sizes = [dict.fromkeys(deltas, lane.step_size or 0.0) for lane in lanes]
         return StackedUpdates(
             deltas=deltas,
             examples=[len(lane.plan.examples) for lane in lanes],
+            metrics=[result.metrics for result in results],
             epochs=[result.epochs for result in results],
-            step_sizes=step_sizes,
-            validations=[result.validations or [{}] * len(result.epochs) for result in results],
+            step_sizes=[lane.step_size for lane in lanes],
         )
 
     def _deltas(self, name: str, results: Sequence[_Trained]) -> Array:
@@ -139,7 +136,7 @@ class DenseGroup:
         deltas: Array = np.stack([result.params[name] for result in results]) - self._params[name]
         return deltas.astype(np.float32, copy=False)
 
-    def _train_stack(self, lanes: Sequence[_Lane]) -> list[_Trained]:
+    def _train_stack(self, lanes: Sequence[Lane]) -> list[_Trained]:
         """Train the lanes of one of the `_stacks` in a single gradient descent."""
         plans = [lane.plan for lane in lanes]
         # Where the rounding depends on the number of lanes, as in cuBLAS, empty lanes pad the stack to the full width.
@@ -168,7 +165,10 @@ class DenseGroup:
             lane_sums = sums[:, : plan.steps, position].copy()
             epochs = self._epoch_metrics(lane_sums, plan.epoch_ends)
             params = _params_of_lane(stacked_params, position)
-            results.append(_Trained(params=params, epochs=epochs, validations=validations))
+            metrics = epochs[-1]
+            if validate:
+                epochs = [epoch | validation for epoch, validation in zip(epochs, validations, strict=True)]
+            results.append(_Trained(params=params, metrics=metrics, epochs=epochs))
         return results
 
     def _epoch_metrics(self, sums: Array, epoch_ends: Sequence[int]) -> list[Metrics]:
@@ -181,20 +181,17 @@ class DenseGroup:
         accuracies = (correct / rows).tolist()
         return [{"loss": loss, "accuracy": accuracy} for loss, accuracy in zip(mean_losses, accuracies, strict=True)]
 
-    def _train_alone(self, trainer: Any, config: TrainConfig) -> _Trained:
+    def _train_alone(self, trainer: BuiltinTrainer, config: TrainConfig) -> _Trained:
         """Train one client with its trainer's ordinary loop."""
         epochs: list[Metrics] = []
-        validations: list[Metrics] = []
-
-        def on_epoch(_epoch: int, metrics: Metrics) -> None:
-            epochs.append({name: value for name, value in metrics.items() if not name.startswith(VALIDATION)})
-            validations.append({name: value for name, value in metrics.items() if name.startswith(VALIDATION)})
-
-        update = trainer.train(self._params, config.model_copy(update={"on_epoch": on_epoch}))
-        return _Trained(params=update.params, epochs=epochs, validations=validations)
+        config = config.model_copy(update={"on_epoch": lambda _epoch, metrics: epochs.append(metrics)})
+        with named("training on the GPU"):
+            update = trainer.train(self._params, config)
+        assert update.params is not None
+        return _Trained(params=update.params, metrics=dict(update.metrics), epochs=epochs)
 
 
-def _stacks(lanes: Sequence[_Lane]) -> list[list[int]]:
+def _stacks(lanes: Sequence[Lane]) -> list[list[int]]:
     """Return the positions of the untrained lanes, in lists that can train together, each with the most steps first.
 
     The lanes of a stack have batches of one length. A lane that validates has to pause after each of its epochs, so it

@@ -31,8 +31,7 @@ def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path
     """Describe the base and the examples; raise `ClientError`. ``state`` finds the site's state directory."""
     if not trains_in_pod(site):
         libraries.require(libraries.TRAINING, f"model {config.model.name}")
-    if config.privacy and config.privacy.differential:
-        check_settings(config, config.privacy.differential.unit)
+    check_settings(config)
     trainer = _surveyed_examples(site, config, state)
     return [
         *_base_lines(site, config.model),

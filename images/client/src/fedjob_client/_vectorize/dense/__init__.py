@@ -2,5 +2,5 @@
 
 Arrays here are *stacked*: they have an axis with one entry for each client. `stacked_batches` lays the clients' batches
 side by side, and `stacked_descent` takes the steps. This folder imports the built-in models and NumPy, but no GPU
-library. Start with `group`.
+library. Start with `stacked_batches`.
 """
