@@ -3,8 +3,8 @@
 import pytest
 
 from fedjob_client.errors import DataError
+from fedjob_workloads._tables.csv.cells import read_examples
 from fedjob_workloads._tables.csv.parameters import CsvParameters
-from fedjob_workloads._tables.csv.table import read_table
 
 
 @pytest.mark.parametrize("remarks", [0, 1, 5])
@@ -12,7 +12,7 @@ from fedjob_workloads._tables.csv.table import read_table
 def test_rows_may_omit_an_unused_last_column(tmp_path, remarks, header, feature, label):
     rows = "".join(f"{row}.5,{row % 2}{',3' * (row < remarks)}\n" for row in range(6))
     (file := tmp_path / "a.csv").write_text(header + rows, encoding="utf-8")
-    table = read_table(file, CsvParameters(features=(feature,), label=label))
+    (table,) = read_examples([file], CsvParameters(features=(feature,), label=label), None)
     assert (table.x[:, 0].tolist(), table.y.tolist()) == ([0.5, 1.5, 2.5, 3.5, 4.5, 5.5], [0, 1] * 3)
 
 
@@ -20,4 +20,4 @@ def test_rows_may_omit_an_unused_last_column(tmp_path, remarks, header, feature,
 def test_a_row_without_a_used_column_is_refused(tmp_path, settings):
     (file := tmp_path / "a.csv").write_text("dose,ill,age\n1,0,30\n2,1\n3,1,50\n", encoding="utf-8")
     with pytest.raises(DataError, match=r"line 3.* column '?age"):
-        read_table(file, CsvParameters(**settings))
+        read_examples([file], CsvParameters(**settings), None)

@@ -207,7 +207,7 @@ def test_a_picture_that_goes_during_the_job_is_an_error_without_its_name(tmp_pat
 
 def test_a_member_refuses_a_pattern_of_the_job_and_a_small_class(tmp_path):
     def offered(chosen, **parameters):
-        terms = {"own": set(), "columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True}
+        terms = {"own": set(), "columns": set(), "label_place": None, "min_cell": 5}
         return OfferedData(
             name="images", path=str(tmp_path), parameters=parameters, offer=Offer(chosen=chosen, **terms)
         )

@@ -150,7 +150,7 @@ def test_inputs_need_neither_labels_nor_answers_and_keep_their_rows(tmp_path):
 
 
 def offered(path, parameters, *, chosen=(), withheld=()):
-    terms = {"columns": set(), "label_place": None, "min_cell": 5, "has_custom_trainer": True, "withheld": withheld}
+    terms = {"columns": set(), "label_place": None, "min_cell": 5, "withheld": withheld}
     offer = Offer(own=parameters.keys() - {*chosen}, chosen=chosen, **terms)
     return OfferedData(name="texts", path=str(path), parameters=parameters, offer=offer)
 

@@ -122,7 +122,7 @@ def test_the_label_cannot_be_the_user(tmp_path, kind):
 @pytest.mark.parametrize("kind", ["table", "csv", "texts", "images"])
 def test_a_member_takes_no_column_of_users(tmp_path, kind):
     none = frozenset()
-    offer = Offer(own=none, chosen={"user"}, columns=none, label_place=None, min_cell=1, has_custom_trainer=False)
+    offer = Offer(own=none, chosen={"user"}, columns=none, label_place=None, min_cell=1)
     read = {"table": lambda data: SiteTable(data, "logistic"), "csv": lambda data: load_dataset(data).train}
     with pytest.raises(ClientError, match=r"data\.parameters\.user: is for simulations, not for a site's data"):
         read.get(kind, ExampleTable)(OfferedData(**write(tmp_path, kind), offer=offer))

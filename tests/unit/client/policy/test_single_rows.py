@@ -202,6 +202,14 @@ def test_csv_follows_the_rule_on_small_groups_of_a_policy(tmp_path):
     assert SMALL + "twin" in Member(tmp_path, "twin", entry={"name": "csv"}, statistics=None).answer({})
 
 
+@pytest.mark.parametrize("entry", [{}, {"features": ["twin", "pulse"]}])
+def test_a_job_does_not_escape_that_rule_by_calling_the_columns_an_image(tmp_path, entry):
+    member = Member(tmp_path, "twin", entry={"name": "csv", "testPath": "rows.csv", **entry})
+    answer = member.answer({"image": [1, 2, 1]})
+    assert "statistics.allowSmallGroups: fewer than 5" in answer
+    assert ("twin" in answer) == (not entry)
+
+
 def test_a_budget_for_records_gives_no_answer_about_small_groups(tmp_path):
     entry = {"label": "twin", "classes": [0, 1], "numeric": ["pulse"]}
     member = Member(tmp_path, "twin", entry=entry, require={"recordPrivacy": {"patients": {"epsilon": 3}}})

@@ -220,7 +220,7 @@ def test_a_flag_of_few_rows_stays_in_the_log_of_a_member(tmp_path, caplog):
 def test_a_member_tells_nothing_of_columns_outside_its_offer(tmp_path):
     path = str(write_table(tmp_path / "own.csv", patients(0, patient_id=ROW // 3)))
     terms = {"offered": {"age": {}, "ill": {}}}
-    offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, has_custom_trainer=False, **terms)
+    offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, **terms)
     data = OfferedData(name="table", path=path, parameters={"label": "ill", "ignore": ["ward", "room"]}, offer=offer)
     summary = summarise(SiteTable(data, "logistic"), Question(), OWN_CLIENT)
     assert (summary.repeated, summary.unmatched) == (None, ("room", "ward"))

@@ -29,7 +29,7 @@ def part(file, first_id=None):
 
 def is_refused(folder, cohort, file, summed=("age",), data="export"):
     def use(file, data, project=None):
-        offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, has_custom_trainer=False, data=data)
+        offer = Offer(own=(), chosen=(), columns=(), label_place=None, min_cell=5, data=data)
         history = RowHistory(folder=folder, job="j", offer=offer, limits=Disclosure(), project=project)
         history.use(file, [RowSet(ANALYSED, np.arange(file.rows))])
 

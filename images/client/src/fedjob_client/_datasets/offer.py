@@ -32,8 +32,6 @@ class Offer(Message):
     """The label's position, if the policy gives one."""
     min_cell: int
     """Fewest patients in a class or category."""
-    has_custom_trainer: bool
-    """True if the job runs a user's trainer, and not a built-in model."""
     demands_group: bool = True
     """True if a column that repeats like an id is refused. Under a budget for the rows, no refusal may tell of them."""
     data: str = ""

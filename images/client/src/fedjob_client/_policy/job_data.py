@@ -178,7 +178,6 @@ def site_offer_terms(site: SitePolicy, name: str, wanted: ClientConfig | None = 
         columns=_columns_named_by_site(by_site),
         label_place=label if type(label) is int else None,
         min_cell=_min_cell(site, name),
-        has_custom_trainer=wanted is not None and wanted.trainer is not None,
         demands_group=name not in site.require.record_privacy,
         data=name,
         withheld=_ignored_keys(by_site),

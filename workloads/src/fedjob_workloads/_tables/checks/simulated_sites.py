@@ -57,7 +57,6 @@ def _offer(parameters: Mapping[str, Any], limits: Disclosure) -> Offer:
         columns=frozenset(),
         label_place=None,
         min_cell=limits.smallest_group,
-        has_custom_trainer=False,
         allows_site_estimates=limits.allow_site_estimates is not False,
     )
 

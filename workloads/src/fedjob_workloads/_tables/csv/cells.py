@@ -1,8 +1,8 @@
 """Turn a file of the data set ``csv`` into arrays. Imports pyarrow, so import it only after a fork.
 
-`read_examples` reads the file's grid, finds the columns of label, features, user and patient, and converts them to
-numbers. At a site with a policy, a `CsvGuard` checks each step before an error could reveal a rare value. ``group`` is
-the column of the patient.
+`CsvFile` finds the columns of label, features, user and patient (``group``) in a file's grid, and converts them to
+numbers. Unlike a `Table`, it takes any number of columns and classes, and guesses no column's kind, which would be slow
+for pixels.
 """
 
 import math
@@ -13,21 +13,25 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array, Heading, Split, class_labels
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._numerics.patients import counted_unit, patients_by_code, patients_of
 from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import key_among, name_key, spelling, value_key
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.csv.guard import CsvGuard
 from fedjob_workloads._tables.csv.parameters import CsvParameters
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.formats import read_grid
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.header import NUMERAL
+from fedjob_workloads._tables.reading.held_out import training_rows
 from fedjob_workloads._tables.reading.identifying import refuse_identifying
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted, format_among
+from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.roles import by_patient, is_repeated, means_person, patient_keys, place_of
+from fedjob_workloads._tables.reading.singling_out import small_groups_error
 from fedjob_workloads._tables.reading.user_ids import user_keys
 
 _REMEDY: Final = "write categories as numbers and fill empty cells, or train with data.name: table, which does both"
@@ -36,28 +40,104 @@ _BLOCK: Final = 32
 """Columns that are turned into rows at a time, which is faster than one by one."""
 
 
-def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = None) -> Split:
-    """Read a whole file; raise `DataError`, without the file's name, unless it is a table of numbers."""
-    form = format_among(dict(settings))
-    wanted = _wanted(settings, guard)
-    grid, notes = _grid(path, settings, form, wanted, guard)
-    group = None
-    patients = None
-    if wanted.group is not None:
-        group = place_of(grid, wanted.group, "group", is_secret=guard is not None)
-        patients = patient_keys(grid, group, form, notes)
-        grid = by_patient(grid, patients)
+def read_examples(paths: Sequence[Path], settings: CsvParameters, offer: Offer | None) -> list[Split]:
+    """Read the file of ``path``, and any of ``testPath``; raise `ClientError` unless they are tables of numbers."""
+    files = []
+    for path in paths:
+        with naming(str(path)):
+            files.append(CsvFile(path, settings, offer))
+    if offer and offer.min_cell > 1 and settings.classes is not None:
+        _refuse_rare_labels(files, settings, offer.min_cell)
+    splits = []
+    for path, file in zip(paths, files, strict=True):
+        with naming(str(path)):
+            splits.append(file.examples())
+    return splits
+
+
+class CsvFile:
+    """The cells of a file, with the places of its columns. Errors lack the file's name."""
+
+    def __init__(self, path: Path, settings: CsvParameters, offer: Offer | None) -> None:
+        self._settings = settings
+        self._offer = offer
+        self._form = format_among(dict(settings))
+        self._notes: list[str] = []
+        wanted = _wanted(settings, offer)
+        grid = self._read(path, wanted)
+        group = None
+        self._patients = None
+        if wanted.group is not None:
+            group = place_of(grid, wanted.group, "group", is_secret=offer is not None)
+            self._patients = patient_keys(grid, group, self._form, self._notes)
+            grid = by_patient(grid, self._patients)
+        self.grid = grid
+        self.label, self._features, self._user = _roles(grid, settings, group)
+        if isinstance(settings.classes, tuple):
+            wanted = replace(wanted, categorical=frozenset({grid.key(self.label)}))
+        refuse_identifying(grid, [self.label, *self._features], self._form, wanted, ("label", "features"))
+
+    def examples(self) -> Split:
+        """Return all rows; raise `DataError` for a cell that is no number, or no class."""
+        grid = self.grid
+        x = matrix(grid, self._features, self._form, self._notes)
+        y = _targets(grid, self.label, self._settings, self._form, self._notes)
+        has_names = grid.names is not None
+        label = grid.name(self.label) if has_names else None
+        return Split(
+            x=x,
+            y=y,
+            image=self._settings.image,
+            names=tuple(map(grid.name, self._features)) if has_names else None,
+            heading=Heading(label=label, notes=tuple(dict.fromkeys(self._notes)), parted=self._parted_id()),
+            users=None if self._user is None else user_keys(grid, self._user, self._form),
+            patients=self._patients,
+        )
+
+    def _read(self, path: Path, wanted: Wanted) -> Grid:
+        grid = read_grid(path, self._form, wanted, self._notes)
+        # A label with a name implies a header, which the reader misses if the names are numbers.
+        if grid.names is not None or not isinstance(self._settings.label, str) or self._form.header is not None:
+            return grid
+        if self._offer and "label" in self._offer.chosen:  # a job could test guesses at the cells of the first row
+            raise RefusedError("data: the file seems to have no header; set header or label in the site's policy")
+        self._notes.clear()
+        return read_grid(path, self._form.model_copy(update={"header": grid.line_of(0)}), wanted, self._notes)
+
+    def _parted_id(self) -> str | None:
+        """Return the name of a column that clearly identifies people, whose rows may end on both sides of the split."""
+        settings = self._settings
+        holds_out_any_row = settings.group is None and settings.user is None and settings.test_path is None
+        if not holds_out_any_row or settings.one_row_per_patient or self._offer:  # a site has a stricter rule
+            return None
+        grid = self.grid
+        reader = Columns(grid, self._form, notes=[])
+        for place in range(len(grid.columns)):
+            codes = reader.patients(place) if place != self.label and means_person(grid, place) else None
+            if codes is not None and is_repeated(codes):
+                return grid.name(place)
+        return None
+
+
+def _wanted(settings: CsvParameters, offer: Offer | None) -> Wanted:
+    """Return the reader's options for the columns that the parameters name, within a site's terms."""
+    named = [name for name in (*(settings.features or ()), settings.label, settings.user) if isinstance(name, str)]
+    may_have_unused_columns = settings.features is not None and settings.label is not None
+    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=may_have_unused_columns)
+    return wanted.within(offer).with_roles(settings.group)
+
+
+def _roles(grid: Grid, settings: CsvParameters, group: int | None) -> tuple[int, list[int], int | None]:
+    """Return the places of the label, the features and the user, given that of the patient."""
     names = [grid.name(place) for place in range(len(grid.columns))]
     if len(names) < 2:
         raise DataError("has 1 column, expected features and a label; set data.parameters.delimiter")
     label = _label(settings.label, names)
     user = None
-    is_user_a_feature = False
     if settings.user is not None:
         (user,) = _places([settings.user], names, purpose=" for the user")
-        is_user_a_feature = name_key(names[user]) in map(name_key, settings.features or ())
-    if user == label or is_user_a_feature:
-        raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
+        if user == label or grid.key(user) in map(name_key, settings.features or ()):
+            raise DataError("the column of data.parameters.user is also the label or a feature; name others for them")
     if group == label:
         raise DataError("the column of data.parameters.group is also the label; name another as the label")
     features = [place for place in range(len(names)) if place not in (label, user, group)]
@@ -69,70 +149,28 @@ def read_examples(path: Path, settings: CsvParameters, guard: CsvGuard | None = 
     image = settings.image
     if image is not None and math.prod(image) != len(features):
         raise DataError(f"a line has {len(features)} features, an image of {image} has {math.prod(image)}")
-    has_named_classes = isinstance(settings.classes, tuple)
-    if has_named_classes:
-        wanted = replace(wanted, categorical=frozenset({name_key(names[label])}))
-    refuse_identifying(grid, [label, *features], form, wanted, ("label", "features"))
-    x = matrix(grid, features, form, notes)
-    if guard and settings.classes is not None:
-        guard.check_classes(grid, label)
-    y = _targets(grid, label, settings, form, notes)
-    if guard:
-        guard.check_examples(grid, features, label, x, y, has_classes=settings.classes is not None)
-    has_names = grid.names is not None
-    holds_out_any_row = has_names and group is None and user is None and settings.test_path is None
-    parted = _repeated_id(grid, form, label) if holds_out_any_row and guard is None else None
-    heading = Heading(label=names[label] if has_names else None, notes=tuple(dict.fromkeys(notes)), parted=parted)
-    return Split(
-        x=x,
-        y=y,
-        image=image,
-        names=tuple(names[place] for place in features) if has_names else None,
-        heading=heading,
-        users=None if user is None else user_keys(grid, user, form),
-        patients=patients,
-    )
+    return label, features, user
 
 
-def _repeated_id(grid: Grid, form: FileFormat, label: int) -> str | None:
-    """Return the name of a column that clearly identifies people, of whom some have several rows."""
-    if form.one_row_per_patient:
-        return None
-    reader = Columns(grid, form, notes=[])
-    for place in range(len(grid.columns)):
-        codes = reader.patients(place) if place != label and means_person(grid, place) else None
-        if codes is not None and is_repeated(codes):
-            return grid.name(place)
-    return None
+def _refuse_rare_labels(files: Sequence[CsvFile], settings: CsvParameters, min_cell: int) -> None:
+    """Refuse labels that few training patients have, before an error about ``classes`` could tell which they are."""
+    grid = files[0].grid
+    rows = np.arange(grid.rows) if settings.test_path else training_rows(grid.rows, grid.patients)
+    keys, codes = _label_keys(files[0])
+    counts = patients_by_code(codes[rows], patients_of(grid.patients, rows))
+    # The last keys have no count if only held-out rows have them.
+    common = {key for key, count in zip(keys, counts.tolist(), strict=False) if count >= min_cell}
+    for file in files:
+        keys, _ = _label_keys(file)
+        if not common.issuperset(keys):
+            raise small_groups_error([file.grid.key(file.label)], min_cell, counted_unit(file.grid.patients))
 
 
-def _wanted(settings: CsvParameters, guard: CsvGuard | None) -> Wanted:
-    """Return the reader's options for the columns that the parameters name, within a site's terms."""
-    named = list(settings.features or ())
-    if isinstance(settings.label, str):
-        named.append(settings.label)
-    if settings.user is not None:
-        named.append(settings.user)
-    may_have_unused_columns = settings.features is not None and settings.label is not None
-    wanted = Wanted(expected=frozenset(map(name_key, named)), allows_short_rows=may_have_unused_columns)
-    wanted = wanted.within(guard.offer) if guard else wanted
-    return wanted.with_roles(settings.group)
-
-
-def _grid(
-    path: Path, settings: CsvParameters, form: FileFormat, wanted: Wanted, guard: CsvGuard | None
-) -> tuple[Grid, list[str]]:
-    """Return the cells of a file, and the reader's guesses."""
-    notes: list[str] = []
-    grid = read_grid(path, form, wanted, notes)
-    # A label with a name implies a header, which the reader misses if the names are numbers.
-    if grid.names is None and isinstance(settings.label, str) and form.header is None:
-        is_named_by_job = guard is not None and "label" in guard.offer.chosen
-        if is_named_by_job:  # with such names, a job could test guesses at the cells of the first row
-            raise RefusedError("data: the file seems to have no header; set header or label in the site's policy")
-        notes.clear()
-        grid = read_grid(path, form.model_copy(update={"header": grid.line_of(0)}), wanted, notes)
-    return grid, notes
+def _label_keys(file: CsvFile) -> tuple[list[str], Array]:
+    """Return the different keys of a file's labels, and the position of each row among them."""
+    spellings, spelling_of_row = distinct(file.grid.columns[file.label])
+    keys, key_of_spelling = np.unique([value_key(text) for text in spellings.to_pylist()], return_inverse=True)
+    return keys.tolist(), key_of_spelling[spelling_of_row]
 
 
 def matrix(grid: Grid, places: Sequence[int], form: FileFormat, notes: list[str], remedy: str = _REMEDY) -> Array:

@@ -11,13 +11,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.whole_groups import refuse_parted_patients
-from fedjob_client.data.dataset import Array, Source, Split, path_of
+from fedjob_client.data.dataset import Source, Split, path_of
 from fedjob_client.errors import DataError
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._tables.csv_columns import are_matched, places_of
@@ -25,13 +24,7 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.config import DataConfig
 from fedjob_protocol.declaration import built_in
 from fedjob_workloads._tables.csv.parameters import CsvParameters
-from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each, held_out_rows
-from fedjob_workloads._tables.reading.reader import naming
-
-if TYPE_CHECKING:
-    from fedjob_workloads._tables.csv.guard import CsvGuard
-
-HELD_OUT: Final = 0.2
+from fedjob_workloads._tables.reading.held_out import HELD_OUT, check_not_member, held_out_of_each, held_out_rows
 
 
 @built_in("csv", CsvParameters, needs_path=True)
@@ -52,24 +45,19 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
 
     @cache
     def read() -> list[Split]:
-        """Return the examples of each file. At a site with a policy, a guard checks them against its terms."""
-        from fedjob_workloads._tables.csv.guard import CsvGuard  # noqa: PLC0415 - pyarrow, only after a fork
+        """Return the examples of each file."""
+        from fedjob_workloads._tables.csv.cells import read_examples  # noqa: PLC0415 - pyarrow, only after a fork
 
         offer = offer_of(config)
         check_not_member(settings.user, offer)
-        if offer is None:
-            guard = None
-        elif settings.test_path is None:
-            guard = CsvGuard(offer, training_rows)
-        else:
-            guard = CsvGuard(offer, training_rows=lambda total, _: np.arange(total))
-        tables = {path: read_table(path, settings, guard) for path in dict.fromkeys(paths)}
+        splits = read_examples([*dict.fromkeys(paths)], settings, offer)
         if not has_test_file:
-            return list(tables.values())
-        train_path, test_path = paths
-        if train_path != test_path:
-            refuse_parted_patients(tables[train_path].patients, tables[test_path].patients, str(test_path), "testPath")
-        return _matched(tables[train_path], tables[test_path])
+            return splits
+        train = splits[0]
+        test = splits[-1]
+        if test is not train:
+            refuse_parted_patients(train.patients, test.patients, str(settings.test_path), "testPath")
+        return _matched(train, test)
 
     def part(*, is_held_out: bool) -> Split:
         if has_test_file:
@@ -90,19 +78,6 @@ def csv_table(config: DataConfig, settings: CsvParameters, *_: int) -> Source:
         count_classes=lambda: _count_classes(settings, read()),
         scale=settings.scale,
     )
-
-
-def training_rows(total: int, patients: Array | None) -> Array:
-    """Return the numbers of the rows that are not held out, which are those of the data set ``table``."""
-    return np.flatnonzero(~held_out_rows(total, HELD_OUT, patients, "data csv"))
-
-
-def read_table(path: Path, settings: CsvParameters, guard: "CsvGuard | None" = None) -> Split:
-    """Read a whole file; raise `DataError` if it is too large, empty or not a table of numbers."""
-    from fedjob_workloads._tables.csv.cells import read_examples  # noqa: PLC0415 - pyarrow, only after a fork
-
-    with naming(str(path)):
-        return read_examples(path, settings, guard)
 
 
 def keys_of(names: Sequence[str] | None) -> tuple[str, ...]:

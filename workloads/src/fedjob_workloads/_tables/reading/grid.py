@@ -86,6 +86,14 @@ class Grid:
             return str(place)
         return spelling(self.names[place]) or f"Unnamed: {place}"
 
+    def key(self, place: int) -> str:
+        """Return the key of a column."""
+        return name_key(self.name(place))
+
+    def keys(self) -> tuple[str, ...]:
+        """Return the keys of all columns."""
+        return tuple(map(self.key, range(len(self.columns))))
+
     def facts_of(self, place: int) -> _Facts:
         """Return what is known about a column besides its cells."""
         return self.facts.get(place, _NO_FACTS)

@@ -15,6 +15,8 @@ from fedjob_client.data.dataset import Array, random_generator
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
 
+HELD_OUT: Final = 0.2
+"""The share of rows that are held out by default, and with the data set ``csv`` always."""
 ROWS_SEED: Final = 4180
 USERS_SEED: Final = 0x757365
 
@@ -34,6 +36,11 @@ def held_out_rows(rows: int, share: float, patients: Array | None, source: str) 
     is_held_out = np.zeros(rows, dtype=bool)
     is_held_out[random_generator(ROWS_SEED).permutation(rows)[:count]] = True
     return is_held_out
+
+
+def training_rows(rows: int, patients: Array | None) -> Array:
+    """Return the positions of the rows that remain if the default share is held out."""
+    return np.flatnonzero(~held_out_rows(rows, HELD_OUT, patients, "data csv"))
 
 
 def held_out_of_each(users: Array, share: float, units: Array | None = None) -> Array:

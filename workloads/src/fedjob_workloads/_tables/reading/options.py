@@ -129,8 +129,10 @@ class Wanted:
         expected = self.expected if key.isdecimal() else self.expected | {key}
         return replace(self, user=key, expected=expected, groups=self.groups | {key}, ignored=self.ignored - {key})
 
-    def within(self, offer: "Offer") -> "Wanted":
-        """Return hints by which a job can neither make a row the header, nor use an identifier."""
+    def within(self, offer: "Offer | None") -> "Wanted":
+        """Return hints by which a job at a site can neither make a row the header, nor use an identifier."""
+        if offer is None:
+            return self
         wanted = replace(
             self,
             expected=self.expected & offer.columns,  # only the site's names help to find the header

@@ -4,7 +4,11 @@ A site applies it to the columns that a job uses; ``cell`` is its policy's ``min
 that only two patients have fails, and so does a number that is 0 for all but two.
 """
 
+from collections.abc import Iterable
+
+from fedjob_client._datasets.offer import small_groups_rule
 from fedjob_client.data.dataset import Array
+from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import differing_patients, patients_by_value
 
 
@@ -15,3 +19,9 @@ def singles_out(values: Array, cell: int, patients: Array | None) -> bool:
         return 0 < differing_patients(values, patients) < cell
     counts = patients_by_value(values, patients)
     return len(counts) > 1 and bool(counts.min() < cell)
+
+
+def small_groups_error(keys: Iterable[str], cell: int, unit: str) -> RefusedError:
+    """Return the refusal of some columns of the data set ``csv``."""
+    rule = small_groups_rule(keys, cell, unit)
+    return RefusedError(f"{rule}; use other columns, or state the exception in the site's policy")

@@ -10,28 +10,28 @@ from typing import Final
 
 import numpy as np
 
+from fedjob_client._datasets.offer import Offer
 from fedjob_client.data.dataset import Array, Split
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._numerics.patients import counted_unit, patient_total
 from fedjob_protocol._tables.fit import MAX_PARAMETERS
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.pooled.isolation import isolates_few
-from fedjob_workloads._tables.reading.singling_out import singles_out
+from fedjob_workloads._tables.reading.singling_out import singles_out, small_groups_error
 
 _EXCEPTION: Final = "or write `statistics: {allowSmallGroups: true}` in the site's policy"
 _BLOCK_ROWS: Final = 16_384
 """The number of rows that are encoded at a time."""
 
 
-def check_examples(split: Split, min_cell: int, *, has_classes: bool) -> None:
+def check_examples(split: Split, offer: Offer, *, has_classes: bool) -> None:
     """Raise `RefusedError` if few examples have some class, or stand out in some input. Pixels are not checked."""
-    has_columns = split.image is None and split.x.ndim == 2
-    inputs = split.x if has_columns else np.zeros((len(split), 0))
+    is_image = split.image is not None and "image" not in offer.chosen  # a job could call any columns an image
+    inputs = np.zeros((len(split), 0)) if is_image or split.x.ndim != 2 else split.x
     outcome = split.y if has_classes else split.y.astype(float)  # integers would be checked as classes
-    if min_cell > 1 and _has_small_group(split, (outcome, *inputs.T), min_cell):
-        unit = "examples" if split.patients is None else "patients"
-        problem = f"fewer than {min_cell} {unit} have some class, or some value of an input"
-        raise RefusedError(f"statistics.allowSmallGroups: {problem}; remove them from the site's data, {_EXCEPTION}")
-    check_combinations(lambda rows: inputs[rows], split.y, min_cell, split.patients)
+    if offer.min_cell > 1:
+        _check_columns(split, (outcome, *inputs.T), offer)
+    check_combinations(lambda rows: inputs[rows], split.y, offer.min_cell, split.patients)
 
 
 def check_combinations(inputs_of: Callable[[slice], Array], y: Array, min_cell: int, patients: Array | None) -> None:
@@ -60,7 +60,14 @@ def check_combinations(inputs_of: Callable[[slice], Array], y: Array, min_cell: 
         )
 
 
-def _has_small_group(split: Split, columns: Iterable[Array], min_cell: int) -> bool:
-    if patient_total(len(split), split.patients) < min_cell:
-        return True
-    return any(singles_out(column, min_cell, split.patients) for column in columns)
+def _check_columns(split: Split, columns: Iterable[Array], offer: Offer) -> None:
+    """Refuse a small group in the label or a feature. The error names them, unless the site has chosen the features."""
+    min_cell = offer.min_cell
+    small = [place for place, values in enumerate(columns) if singles_out(values, min_cell, split.patients)]
+    if small and split.heading and split.names and "features" not in offer.own:
+        names = [str(split.heading.label), *split.names]
+        raise small_groups_error((name_key(names[place]) for place in small), min_cell, counted_unit(split.patients))
+    if small or patient_total(len(split), split.patients) < min_cell:
+        unit = "examples" if split.patients is None else "patients"
+        problem = f"fewer than {min_cell} {unit} have some class, or some value of an input"
+        raise RefusedError(f"statistics.allowSmallGroups: {problem}; remove them from the site's data, {_EXCEPTION}")

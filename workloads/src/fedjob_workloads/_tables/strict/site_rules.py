@@ -28,7 +28,7 @@ from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
-from fedjob_workloads._tables.csv.table import training_rows
+from fedjob_workloads._tables.reading.held_out import training_rows
 from fedjob_workloads._tables.reading.options import format_among
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer, examples_of
 from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance, table_of
@@ -89,7 +89,7 @@ def guard_rows(
         dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else _data_of_own_trainer(context)
         split = dataset.train
         has_classes = config.trainer is not None or model_traits(config.model.name).outcome is not Outcome.VALUES
-        check_examples(split, offer.min_cell, has_classes=has_classes)
+        check_examples(split, offer, has_classes=has_classes)
         file, row_sets = _used_examples(context.data, offer, split)
         if history:
             history.use(file, row_sets)
