@@ -66,9 +66,9 @@ from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.formula.tree import column as column_node
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
-from fedjob_workloads._tables.reading.table import Column, Table
+from fedjob_workloads._tables.reading.table import Column, Table, as_category
 from fedjob_workloads._tables.schemas import withheld
-from fedjob_workloads._tables.site.cells import as_category, column_of
+from fedjob_workloads._tables.site.cells import column_of
 from fedjob_workloads._tables.site.declared import declared_kinds
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import column_keys, level_orders, reference_levels

@@ -26,8 +26,7 @@ from fedjob_workloads._tables.cohort.missing_shares import rounded_share
 from fedjob_workloads._tables.cohort.orders import FreezeOrder
 from fedjob_workloads._tables.cohort.source import SourceTable
 from fedjob_workloads._tables.reading.frozen import Cohort
-from fedjob_workloads._tables.reading.table import Table
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Table, gaps
 from fedjob_workloads._tables.strict import studies
 from fedjob_workloads._tables.strict.row_sets import _mixed, recognising_columns
 from fedjob_workloads._tables.strict.whole_file import WholeFile

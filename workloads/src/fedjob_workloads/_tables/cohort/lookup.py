@@ -26,8 +26,7 @@ from fedjob_workloads._tables.cohort.source import SourceTable, cohort_keys, has
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.frozen import Cohort
 from fedjob_workloads._tables.reading.roles import _normalized_id
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.strict.row_sets import _mixed
 
 MAX_COPIES: Final = 4

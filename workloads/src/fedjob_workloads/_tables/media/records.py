@@ -119,8 +119,7 @@ class Records:
         with self._errors_without_cells():
             self._grid = self._read(source, nested)
         renamed = {source: key for key, source in self._sources.items()}
-        file_keys = (name_key(self._grid.name(place)) for place in range(len(self._grid.columns)))
-        self._all_keys = [renamed.get(key, "" if key in self._sources else key) for key in file_keys]
+        self._all_keys = [renamed.get(key, "" if key in self._sources else key) for key in self._grid.all_keys()]
         """The key of each column after renaming; empty for one whose name a renamed column has taken."""
         self.keys = [key for key in self._all_keys if key not in self._ignored and (not offer or offer.shows(key))]
         """The keys of the columns that the job may use."""
@@ -142,7 +141,7 @@ class Records:
         form = self._settings
         if form.header is None and form.columns is None and (delimiter := _delimiter_of_names(source, names)):
             form = form.model_copy(update={"header": 1, "delimiter": form.delimiter or delimiter})
-        return read_grid(source, form, wanted.within(self._offer) if self._offer else wanted, self._notes)
+        return read_grid(source, form, wanted.within(self._offer), self._notes)
 
     @property
     def rows(self) -> int:
@@ -206,10 +205,9 @@ class Records:
         """Return the table without its content, and the label as a table would have it."""
         only = frozenset([] if label is None else [label])
         wanted = Wanted(only=only, categorical=only, ignored=self._ignored, allows_idle_rules=label is None)
-        wanted = wanted.within(self._offer) if self._offer else wanted
         grid = self._grid_with(label)
         with self._errors_without_cells():
-            table = interpreted(self.name, grid, self._settings, wanted, [*self._notes, *notes])
+            table = interpreted(self.name, grid, self._settings, wanted.within(self._offer), [*self._notes, *notes])
         if label is None:
             return table, None
         column = table.columns[label]
@@ -256,10 +254,13 @@ class Records:
         return given_split(key, self._recoded_texts(key), self.name, self.line_of)
 
     def _recoded_texts(self, key: str) -> list[str]:
+        cells = self._recoded_grid(key).columns[self._all_keys.index(key)]
+        return list(cells.cast(pa.string()).fill_null("").to_pylist())
+
+    def _recoded_grid(self, key: str) -> Grid:
         grid = self._grid_with(key)
         with self._errors_without_cells():
-            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), notes=[])
-        return list(grid.columns[self._all_keys.index(key)].cast(pa.string()).fill_null("").to_pylist())
+            return recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), notes=[])
 
     def users(self, name: Cell | None, others: Iterable[str | None]) -> Array | None:
         """Return a hash of each row's user, from a column that is none of the ``others``; raise `ClientError`."""
@@ -267,9 +268,8 @@ class Records:
             return None
         if (key := self.key(name, "user")) in others:
             raise SettingsError(f"data.parameters.user: column {key!r} has another role too; name another")
-        grid = self._grid_with(key)
+        grid = self._recoded_grid(key)
         with self._errors_without_cells():
-            grid = recoded(grid, self._settings, Wanted(only=frozenset([key]), allows_idle_rules=True), notes=[])
             return user_keys(grid, self._all_keys.index(key), self._settings)
 
     def _grid_with(self, key: str | None) -> Grid:

@@ -65,8 +65,7 @@ from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.recoding import recoded
 from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.reading.split_column import given_split
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.missing_codes import missing_codes
 from fedjob_workloads._tables.site.site_table import Rows
@@ -196,7 +195,7 @@ def _table(path: Path, query: FileQuery) -> FileProfile:
     grid = recoded(raw, settings, wanted, notes=[])
     categories = {key for key, stated in terms.items() if stated.kind is Kind.CATEGORY}
     grid, likely_group = _with_patients(grid, settings, wanted, declared, categories=categories, notes=notes)
-    keys = _keys(grid)
+    keys = grid.all_keys()
     identifiers = {key for key, stated in terms.items() if stated.kind is Kind.IDENTIFIER}
     grid = with_terms(grid, {place: terms[key] for place, key in enumerate(keys) if key in identifiers})
 
@@ -260,10 +259,6 @@ def _for_recoding(
     )
 
 
-def _keys(grid: Grid) -> list[str]:
-    return [name_key(grid.name(place)) for place in range(len(grid.columns))]
-
-
 def _with_patients(
     grid: Grid,
     settings: FileFormat,
@@ -322,7 +317,7 @@ def _columns(
     grid: Grid, cells: Columns, terms: Mapping[str, ColumnTerms], declared: Collection[str], min_cell: int
 ) -> tuple[dict[str, ColumnProfile], dict[str, Column]]:
     """Return the profile of each column, and the cells of those with numbers or categories."""
-    keys = _keys(grid)
+    keys = grid.all_keys()
     counts = Counter(keys)
     profiles = {}
     usable = {}

@@ -19,19 +19,16 @@ import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
-from fedjob_protocol._numerics.patients import (
-    patients_by_code,
-)
+from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._tables.column_rule import ColumnRule
 from fedjob_protocol._tables.keys import GAPS, in_order, key_among, name_key, short_answers, spelling, value_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, NO, YES, Kind
 from fedjob_workloads._tables.reading.codes import has_verbatim_codes, quoted_codes
 from fedjob_workloads._tables.reading.dates import read_days
-from fedjob_workloads._tables.reading.gaps import _TAGGED_GAPS
 from fedjob_workloads._tables.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_workloads._tables.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_workloads._tables.reading.numerals import Numerals, are_numerals
-from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.reading.options import TAGGED_GAPS, FileFormat
 from fedjob_workloads._tables.reading.table import Column
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
@@ -84,27 +81,24 @@ class Columns:
         earlier_notes = len(self._notes)
         with ThreadPoolExecutor(_THREADS) as pool:
             columns = list(pool.map(self.read, kinds, kinds.values()))
-        self._notes[earlier_notes:] = sorted(
-            self._notes[earlier_notes:]
-        )  # the survey's digest must not depend on the threads
+        # The survey's digest must not depend on the threads.
+        self._notes[earlier_notes:] = sorted(self._notes[earlier_notes:])
         return columns
 
     def groups(self, place: int) -> Array:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
         self._check_formulas(place)
         cells = self._grid.columns[place]
-        gaps = GAPS | _TAGGED_GAPS if self._declared_gaps is None else self._declared_gaps
+        gaps = self._settings.missing_ids()
         if self._declared_gaps is None and (codes := _ascending_groups(cells)) is not None:
             return codes
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())
-        gap_texts = ["", *gaps]
-        if not is_text(cells):
-            gap_texts.append("nan")
+        gap_texts = [*gaps] if is_text(cells) else [*gaps, "nan"]
         is_gap = pc.is_in(pc.utf8_lower(texts), pa.array(gap_texts))
         texts = pc.if_else(is_gap, None, texts)
         if pc.any(pc.ends_with(texts, ".0")).as_py():  # 7.0 is 7, and 999.0 may be the gap 999
             texts = pc.replace_substring_regex(texts, r"^(-?\d+)\.0$", r"\1")
-            texts = pc.if_else(pc.is_in(texts, pa.array(["", *gaps])), None, texts)
+            texts = pc.if_else(pc.is_in(texts, pa.array([*gaps])), None, texts)
         if pc.all(pc.ascii_is_decimal(texts)).as_py():  # as in R, 007 is 7 among numbers
             texts = pc.ascii_ltrim(texts, "0")
         texts = texts.combine_chunks() if isinstance(texts, pa.ChunkedArray) else texts
@@ -261,9 +255,9 @@ def _usual_gaps_among(keys: set[str]) -> frozenset[str]:
     has_plus_grades = "+" in keys or "++" in keys
     gaps = GAPS - {"-", "--"} if has_plus_grades else GAPS
     # Stata's gaps .a to .z are values if the column has nothing else, or has others like them, such as .csv.
-    others = keys - gaps - _TAGGED_GAPS - {""}
+    others = keys - gaps - TAGGED_GAPS - {""}
     if others and not any(key.startswith(".") for key in others):
-        gaps |= _TAGGED_GAPS
+        gaps |= TAGGED_GAPS
     return gaps
 
 

@@ -18,7 +18,7 @@ from fedjob_client.errors import DataError, one_line
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.reading.delimited import read_delimited
 from fedjob_workloads._tables.reading.encoding import NO_TABLE
-from fedjob_workloads._tables.reading.grid import Grid, _without_empty_rows, tidied
+from fedjob_workloads._tables.reading.grid import Grid, tidied, without_empty_rows
 from fedjob_workloads._tables.reading.limits import MAX_FILE_BYTES, check_limit, upload_limit
 from fedjob_workloads._tables.reading.margins import without_margins
 from fedjob_workloads._tables.reading.options import FileFormat, Wanted
@@ -57,7 +57,7 @@ def read_grid(source: Path | bytes, settings: FileFormat, wanted: Wanted, notes:
             grid = read_folder(source, wanted)
         else:
             grid = _read_file(source, settings, wanted, notes)
-        grid = _without_empty_rows(grid)
+        grid = without_empty_rows(grid)
         grid = without_margins(grid, settings, notes)  # units and totals
         return tidied(grid, settings, notes)
     except (OSError, pa.ArrowException) as error:

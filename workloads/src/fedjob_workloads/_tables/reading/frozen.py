@@ -20,12 +20,12 @@ from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._storage.durable import replacing
 from fedjob_protocol._tables.column_terms import CONTENTS
-from fedjob_protocol._tables.keys import is_number, value_key
+from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import YES, Kind
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.split_column import GivenSplit
-from fedjob_workloads._tables.reading.table import Column, Table
+from fedjob_workloads._tables.reading.table import Column, Table, as_category
 
 _Key = TypeVar("_Key")
 
@@ -273,11 +273,8 @@ def _as_wanted(column: Column, wanted: Wanted) -> Column:
 
 
 def _with_levels(column: Column) -> Column:
-    is_missing = np.isnan(column.values)
-    numbers = np.unique(column.values[~is_missing])
-    codes = np.where(is_missing, -1, np.searchsorted(numbers, column.values))
-    levels = tuple(map(value_key, numbers.tolist()))
-    spellings = levels
-    if column.is_worded:
-        spellings = tuple("yes" if level == YES else "no" for level in levels)
-    return replace(column, kind=Kind.CATEGORY, values=codes, levels=levels, spellings=spellings, is_worded=False)
+    category = as_category(column)
+    if not column.is_worded:
+        return category
+    words = tuple("yes" if level == YES else "no" for level in category.levels)
+    return replace(category, spellings=words, is_worded=False)

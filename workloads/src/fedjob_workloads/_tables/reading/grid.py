@@ -90,7 +90,7 @@ class Grid:
         """Return the key of a column."""
         return name_key(self.name(place))
 
-    def keys(self) -> tuple[str, ...]:
+    def all_keys(self) -> tuple[str, ...]:
         """Return the keys of all columns."""
         return tuple(map(self.key, range(len(self.columns))))
 
@@ -145,9 +145,8 @@ def are_filled(cells: Arrow) -> Array:
 
 
 def tidied(grid: Grid, settings: FileFormat, notes: list[str]) -> Grid:
-    """Drop empty rows and columns, and apply ``data.parameters.columns``; raise `DataError` for faulty cells."""
+    """Drop empty columns, and apply ``data.parameters.columns``; raise `DataError` for faulty cells."""
     check_limit(grid.rows, MAX_ROWS, "rows", "divide it")
-    grid = _without_empty_rows(grid)
     names = grid.names
     declared = settings.columns
     used = [place for place, cells in enumerate(grid.columns) if (names and names[place].strip()) or _has_values(cells)]
@@ -178,7 +177,8 @@ def _has_values(cells: Arrow) -> bool:
     return bool(are_filled(cells[:1]).any() or are_filled(cells).any())  # the first cell usually saves a full pass
 
 
-def _without_empty_rows(grid: Grid) -> Grid:
+def without_empty_rows(grid: Grid) -> Grid:
+    """Drop the rows that have only blanks; raise `DataError` if none is left."""
     filled = np.zeros(grid.rows, dtype=bool)
     for cells in grid.columns:
         filled |= are_filled(cells)

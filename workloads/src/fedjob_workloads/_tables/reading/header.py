@@ -15,8 +15,7 @@ from typing import Final, NamedTuple
 
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.keys import GAPS, folded, name_key
-from fedjob_workloads._tables.reading.gaps import GAPS_AMONG_NUMBERS
-from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.reading.options import GAPS_AMONG_NUMBERS, FileFormat
 
 SAMPLE_ROWS: Final = 200
 MAX_TITLE_ROWS: Final = 50

@@ -14,7 +14,6 @@ from typing import Final
 
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._tables.column_terms import MAX_LISTED
-from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_LEVELS, Kind
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid, distinct, is_text
@@ -79,7 +78,7 @@ def with_names_as_identifiers(grid: Grid, places: Iterable[int], form: FileForma
 
 def _is_released(grid: Grid, place: int, released: Collection[str | int]) -> bool:
     """Return whether the site's policy names a column, by its position or by its name."""
-    return place in released or name_key(grid.name(place)) in released
+    return place in released or grid.key(place) in released
 
 
 def _usable_columns(reader: Columns, places: Iterable[int]) -> dict[int, Column]:
@@ -99,7 +98,7 @@ def _inferred_kind(reader: Columns, grid: Grid, place: int, wanted: Wanted) -> K
     """Return the kind that a column has without the job's settings."""
     with suppress(DataError):  # raised if the column mixes numbers and words
         return reader.read(place).kind
-    if name_key(grid.name(place)) not in wanted.categorical:
+    if grid.key(place) not in wanted.categorical:
         return Kind.NUMBER  # the job's own reading then fails, and names the line with the word
     texts, _ = distinct(grid.columns[place])
     return kind_by_variety(texts[:MAX_LEVELS].to_pylist(), different=len(texts), filled=grid.rows)

@@ -21,10 +21,9 @@ import pyarrow.compute as pc
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.keys import GAPS, folded
-from fedjob_workloads._tables.reading.gaps import GAPS_AMONG_NUMBERS
 from fedjob_workloads._tables.reading.grid import _UNCALCULATED, Grid, as_numpy, is_text
 from fedjob_workloads._tables.reading.objects import text_of
-from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.reading.options import GAPS_AMONG_NUMBERS, FileFormat
 
 _SAMPLE_ROWS: Final = 60
 _SAMPLE_COLUMNS: Final = 50

@@ -16,9 +16,8 @@ import pyarrow.compute as pc
 
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.keys import GAPS, folded
-from fedjob_workloads._tables.reading.gaps import GAPS_AMONG_NUMBERS
 from fedjob_workloads._tables.reading.grid import Arrow, Grid, as_numpy, is_text
-from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.reading.options import GAPS_AMONG_NUMBERS, FileFormat
 
 _SAMPLE: Final = 1000
 _OTHER_MARK: Final = {".": ",", ",": "."}

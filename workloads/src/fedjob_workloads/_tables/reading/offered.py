@@ -10,18 +10,15 @@ A column's *title* is the variable label or unit in the file. This module import
 import logging
 from collections.abc import Mapping
 
-import numpy as np
-
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._numerics.patients import patients_by_value, patients_of
 from fedjob_protocol._tables.column_terms import CONTENTS, ColumnTerms
-from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import UNUSABLE, Kind
 from fedjob_workloads._tables.reading.columns import Columns
 from fedjob_workloads._tables.reading.grid import Grid
-from fedjob_workloads._tables.reading.table import Column
+from fedjob_workloads._tables.reading.table import Column, as_category, gaps
 
 _log = logging.getLogger(__name__)
 
@@ -59,15 +56,10 @@ def as_stated(cells: Columns, place: int, terms: ColumnTerms, *, is_released: bo
 
 def value_counts(column: Column, patients: Array | None) -> dict[str, int]:
     """Return the number of patients with each value of a column, by the value's key, in the order of the values."""
-    if column.kind is Kind.CATEGORY:
-        is_filled = column.values >= 0  # -1 is a missing value
-        keys = column.levels
-    else:
-        is_filled = ~np.isnan(column.values)
-        numbers = np.unique(column.values[is_filled]).tolist()
-        keys = tuple(value_key(number) for number in numbers)
-    counts = patients_by_value(column.values[is_filled], patients_of(patients, is_filled))
-    return dict(zip(keys, counts.tolist(), strict=True))
+    category = as_category(column)
+    is_filled = ~gaps(category)
+    counts = patients_by_value(category.values[is_filled], patients_of(patients, is_filled))
+    return dict(zip(category.levels, counts.tolist(), strict=True))
 
 
 def contradiction(column: Column, terms: ColumnTerms, patients: Array | None) -> str | None:

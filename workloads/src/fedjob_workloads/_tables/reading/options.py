@@ -11,18 +11,24 @@ is a way of reading: any columns of which only equality matters, such as ``ward`
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from string import ascii_lowercase
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from pydantic import Field
 from pydantic.alias_generators import to_snake
 
 from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
 from fedjob_protocol._tables.column_terms import ColumnTerms
-from fedjob_protocol._tables.keys import name_key, value_key
+from fedjob_protocol._tables.keys import GAPS, name_key, value_key
 from fedjob_protocol.wire import Message
 
 if TYPE_CHECKING:
     from fedjob_client._datasets.offer import Offer
+
+TAGGED_GAPS: Final = frozenset(f".{letter}" for letter in f"{ascii_lowercase}_")
+"""The missing values ``.a`` to ``.z`` and ``._`` of Stata and SAS."""
+GAPS_AMONG_NUMBERS: Final = frozenset({"none", "unknown", "unk", "nd", "n.d.", "not available"}) | TAGGED_GAPS
+"""Spellings besides the usual `GAPS` that mean a missing value only among numbers. In a category they are answers."""
 
 
 class BasicFormat(Message):
@@ -56,6 +62,11 @@ class FileFormat(BasicFormat):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
+
+    def missing_ids(self) -> frozenset[str]:
+        """Return the keys of the cells that stand for a missing value in a column of ids."""
+        declared = self.missing_values
+        return frozenset(["", *(GAPS | TAGGED_GAPS if declared is None else map(value_key, declared))])
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""

@@ -19,7 +19,6 @@ from fedjob_client._policy.cohort_state import COHORT_FILE
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.summary import MAX_COLUMNS, MAX_NOTES, Kind
 from fedjob_workloads._tables.reading.frozen import read_frozen
 from fedjob_workloads._tables.reading.limits import check_limit
@@ -77,7 +76,7 @@ def interpreted(source: str, grid: "Grid", settings: FileFormat, wanted: Wanted,
     from fedjob_workloads._tables.reading.user_ids import user_keys  # noqa: PLC0415
 
     grid = recoded(grid, settings, wanted, notes)
-    keys = tuple(name_key(grid.name(place)) for place in range(len(grid.columns)))
+    keys = grid.all_keys()
     needed_places = _places(grid, keys, wanted)
     places = {key: place for key, place in needed_places.items() if wanted.includes(key)}
 
@@ -178,7 +177,7 @@ def _with_patients(
     if has_policy and roles.means_person(grid, likely):
         # Counted by row, names that repeat would pass for a category, whose values leave the site.
         grid = roles.by_patient(grid, roles.patient_keys(grid, likely, settings, notes=[]))
-    return grid, patients, name_key(grid.name(likely))
+    return grid, patients, grid.key(likely)
 
 
 def _as_offered(grid: "Grid", places: Mapping[str, int], settings: FileFormat, wanted: Wanted) -> "Grid":

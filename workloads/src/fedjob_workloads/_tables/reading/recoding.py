@@ -75,7 +75,7 @@ def _by_place(grid: Grid, rules: Mapping[str, ColumnRule], wanted: Wanted) -> di
     """Return each rule with its name, by the place of the column that it reads; raise `ClientError`."""
     if not rules:
         return {}
-    keys = [name_key(grid.name(place)) for place in range(len(grid.columns))]
+    keys = grid.all_keys()
     by_place: dict[int, tuple[str, ColumnRule]] = {}
     for name, rule in sorted(rules.items()):
         source = name_key(name if rule.source is None else rule.source)

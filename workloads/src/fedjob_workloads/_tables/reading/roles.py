@@ -42,7 +42,7 @@ def place_of(grid: Grid, key: str, parameter: str, *, is_secret: bool = False) -
 
     With ``is_secret``, the error names no column, since it may leave the site.
     """
-    places = [place for place in range(len(grid.columns)) if name_key(grid.name(place)) == key]
+    places = [place for place, other in enumerate(grid.all_keys()) if other == key]
     if len(places) == 1:
         return places[0]
     if not places and not is_secret:
@@ -143,7 +143,7 @@ def likely_group(grid: Grid, identifiers: Mapping[int, Array], released: Collect
     person_ids = []
     repeating_ids = []
     for place, codes in identifiers.items():
-        if name_key(grid.name(place)) in released:
+        if grid.key(place) in released:
             continue
         missing_share = (codes < 0).mean()
         if missing_share > MAX_WITHOUT_ID:
@@ -180,7 +180,7 @@ def suspected_group(
     if likely is not None:
         return likely
     settled = {*declared, *categories}
-    keys = (name_key(grid.name(place)) for place in range(len(grid.columns)))
+    keys = grid.all_keys()
     return possible_id(grid, form, {place for place, key in enumerate(keys) if key in settled or place in settled})
 
 

@@ -5,10 +5,13 @@ by their keys. Several fields are set only if the caller has asked for them in i
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+
+import numpy as np
 
 from fedjob_client._policy.cohort_state import CohortFlow
 from fedjob_client.data.dataset import Array
+from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.reading.split_column import GivenSplit
 
@@ -25,7 +28,7 @@ class Column:
     """Numbers as float64 with NaN for gaps; for a category, positions in `levels` with -1 for gaps. Other kinds have
     only NaN."""
     levels: tuple[str, ...] = ()
-    """Keys of a category's values, in the order of `fedjob_workloads._tables.survey.columns.in_order`."""
+    """Keys of a category's values, in the order of `in_order`."""
     spellings: tuple[str, ...] = ()
     """Each level as the file spells it."""
     is_worded: bool = False
@@ -74,3 +77,21 @@ class Table:
     """Warnings for the site's summary. Like `notes`, they quote no cell."""
     flow: CohortFlow | None = None
     """For a project's cohort: the numbers of the site's rows that it leaves out."""
+
+
+def gaps(column: Column) -> Array:
+    """Return for each row whether its value is missing."""
+    if column.kind is Kind.CATEGORY:
+        return np.asarray(column.values < 0)
+    return np.asarray(np.isnan(column.values))
+
+
+def as_category(column: Column) -> Column:
+    """Return a column with each of its numbers as a level."""
+    if column.kind is Kind.CATEGORY:
+        return column
+    is_missing = gaps(column)
+    numbers = np.unique(column.values[~is_missing])
+    levels = tuple(map(value_key, numbers.tolist()))
+    codes = np.where(is_missing, -1, np.searchsorted(numbers, column.values))
+    return replace(column, kind=Kind.CATEGORY, values=codes, levels=levels, spellings=levels)

@@ -13,8 +13,7 @@ import numpy as np
 from fedjob_client._datasets.hashing import keys_of
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
-from fedjob_protocol._tables.keys import GAPS, value_key
-from fedjob_workloads._tables.reading.gaps import _TAGGED_GAPS
+from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._tables.reading.grid import Grid, distinct
 from fedjob_workloads._tables.reading.options import FileFormat
 
@@ -30,10 +29,7 @@ def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
     """
     texts, codes = distinct(grid.columns[place])  # row i has texts[codes[i]]
     ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
-    if form.missing_values is None:
-        missing_keys = {"", *GAPS, *_TAGGED_GAPS}  # NA, null and the like; Stata's .a to .z
-    else:
-        missing_keys = {"", *map(value_key, form.missing_values)}
+    missing_keys = form.missing_ids()
     lacks_id = np.array([value_key(text) in missing_keys for text in ids], bool)[codes]
     if lacks_id.any():
         raise DataError(

@@ -13,8 +13,8 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import near_names, value_key
-from fedjob_protocol._tables.summary import NO, YES, Kind
+from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._tables.reading.table import Column, Table
 
 
@@ -34,24 +34,6 @@ def column_of(table: Table, key: str, purpose: str) -> Column:
     message_for_site = f"{table.source}: {problem}; it has {shortened(table.keys, 20)}; {remedy}"
     message_for_server = f"its table {problem}"
     raise ColumnError(message_for_site, message_for_server)
-
-
-def gaps(column: Column) -> Array:
-    """Return for each row whether its value is missing."""
-    if column.kind is Kind.CATEGORY:
-        return np.asarray(column.values < 0)
-    return np.asarray(np.isnan(column.values))
-
-
-def as_category(column: Column) -> Column:
-    """Return a column with each of its numbers as a level."""
-    if column.kind is Kind.CATEGORY:
-        return column
-    is_missing = gaps(column)
-    numbers = np.unique(column.values[~is_missing])
-    levels = tuple(map(value_key, numbers.tolist()))
-    codes = np.where(is_missing, -1, np.searchsorted(numbers, column.values))
-    return replace(column, kind=Kind.CATEGORY, values=codes, levels=levels, spellings=levels)
 
 
 def as_yes_or_no(column: Column, positive: Collection[str]) -> Column:

@@ -19,8 +19,7 @@ from fedjob_protocol._numerics.patients import count_patients, patient_total, pa
 from fedjob_protocol._numerics.sums import power_sums
 from fedjob_protocol._tables.keys import spelling
 from fedjob_protocol._tables.summary import MAX_KEY, MAX_LEVELS, NO, UNUSABLE, YES, ColumnSummary, Kind, Level
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import as_category, gaps
+from fedjob_workloads._tables.reading.table import Column, as_category, gaps
 from fedjob_workloads._tables.site.label_leaks import FIRST_ROWS, value_leak
 
 

@@ -13,8 +13,8 @@ import numpy as np
 
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import UNUSABLE, Design, Kind, Outcome
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps, is_binary
+from fedjob_workloads._tables.reading.table import Column, gaps
+from fedjob_workloads._tables.site.cells import is_binary
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
 # The fates of a file's rows, which a report counts.

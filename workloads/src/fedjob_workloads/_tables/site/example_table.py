@@ -40,8 +40,7 @@ from fedjob_workloads._tables.media.label_warnings import Fault, class_doubts, c
 from fedjob_workloads._tables.media.listing import Listing
 from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, Table, gaps
 from fedjob_workloads._tables.site.opening.labels import blank_label
 from fedjob_workloads._tables.site.opening.splits import at_most
 from fedjob_workloads._tables.site.opening.table_reader import design_of

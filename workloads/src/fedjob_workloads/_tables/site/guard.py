@@ -30,8 +30,8 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_protocol.config import Role
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import as_category, column_of
+from fedjob_workloads._tables.reading.table import Column, as_category
+from fedjob_workloads._tables.site.cells import column_of
 from fedjob_workloads._tables.site.limits import EncodedColumn, check_limits, check_parameters, objections
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import table_settings

@@ -20,8 +20,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients, patients_by_code, patients_of
 from fedjob_protocol._tables.keys import is_number, value_key
 from fedjob_protocol._tables.summary import MIN_CELL, UNUSABLE, ColumnSummary, Kind, Sign
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.missing_codes import missing_codes
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import column_keys

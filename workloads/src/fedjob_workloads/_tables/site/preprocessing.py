@@ -24,8 +24,8 @@ from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Kind, Outcome
 from fedjob_workloads._tables.reading.options import Wanted
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import as_category, column_of, gaps
+from fedjob_workloads._tables.reading.table import Column, Table, as_category, gaps
+from fedjob_workloads._tables.site.cells import column_of
 from fedjob_workloads._tables.site.raw import raw_inputs
 from fedjob_workloads._tables.site.site_table import Rows
 

@@ -13,8 +13,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Question, SiteSummary
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.statistics import usable
 

@@ -14,8 +14,8 @@ from fedjob_client.errors import ColumnError
 from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import OTHER, Preparation
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import as_category, column_of
+from fedjob_workloads._tables.reading.table import Column, Table, as_category
+from fedjob_workloads._tables.site.cells import column_of
 
 _LARGEST: Final = float(np.finfo(np.float32).max)
 _BLOCK_CELLS: Final = 1 << 17

@@ -21,8 +21,8 @@ from fedjob_protocol._tables.keys import key_among
 from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 from fedjob_protocol.algorithms import AlgorithmError, Training
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import as_category, as_yes_or_no, column_of, gaps
+from fedjob_workloads._tables.reading.table import Column, as_category, gaps
+from fedjob_workloads._tables.site.cells import as_yes_or_no, column_of
 from fedjob_workloads._tables.site.preprocessing import inputs
 from fedjob_workloads._tables.site.site_table import Rows
 

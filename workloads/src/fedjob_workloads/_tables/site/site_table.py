@@ -27,8 +27,7 @@ from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.held_out import check_not_member
 from fedjob_workloads._tables.reading.options import Wanted
-from fedjob_workloads._tables.reading.table import Table
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Table, gaps
 from fedjob_workloads._tables.site.data_use import DataUse
 from fedjob_workloads._tables.site.opening.labels import (
     RECODE_REMEDY,

@@ -15,9 +15,8 @@ from fedjob_protocol._numerics.patients import patients_by_code
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_workloads._tables.formula import tree
 from fedjob_workloads._tables.reading.singling_out import singles_out
-from fedjob_workloads._tables.reading.table import Column
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.schemas import withheld
-from fedjob_workloads._tables.site.cells import gaps
 from fedjob_workloads._tables.site.site_table import Rows, SiteTable
 
 

@@ -37,8 +37,7 @@ from fedjob_workloads._tables.reading.split_codes import (
     guessed_sides,
     has_split_title,
 )
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import as_category, gaps
+from fedjob_workloads._tables.reading.table import Column, as_category, gaps
 from fedjob_workloads._tables.site.column_summary import summarise_column, with_all_levels, withheld_summary
 from fedjob_workloads._tables.site.inspection import Inspection
 from fedjob_workloads._tables.site.label_leaks import missing_values_leak

@@ -14,8 +14,7 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._numerics.patients import count_patients
 from fedjob_protocol._tables.summary import Outcome
-from fedjob_workloads._tables.reading.table import Column
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, GROUP, RowSet

@@ -21,7 +21,7 @@ from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.column_rule import Cell
-from fedjob_protocol._tables.keys import is_number, name_key
+from fedjob_protocol._tables.keys import is_number
 from fedjob_protocol._tables.summary import TABLE, Kind
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.reading.frozen import Cohort, load_cohort
@@ -112,8 +112,8 @@ def read_whole(data: DataConfig, form: FileFormat, offer: Offer, group: Cell | N
         place = repeated_id(renamed, form, patients, offer.released, offer.categorical)
         if place is not None:
             raise repeated_patients(renamed.name(place), offer.data)
-    keys_in_file = tuple(name_key(grid.name(position)) for position in range(len(grid.columns)))
-    keys = tuple(name_key(renamed.name(position)) for position in range(len(renamed.columns)))
+    keys_in_file = grid.all_keys()
+    keys = renamed.all_keys()
 
     columns = Columns(grid, form, notes=[])  # without recode, so that a new rule there changes no code
     cells = {}

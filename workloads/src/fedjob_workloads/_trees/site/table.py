@@ -22,8 +22,7 @@ from fedjob_protocol._tables.summary import UNUSABLE, Design, Kind, Outcome, Que
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.options import Wanted
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import gaps
+from fedjob_workloads._tables.reading.table import Column, Table, gaps
 from fedjob_workloads._tables.site.opening.settings import column_keys
 from fedjob_workloads._tables.site.opening.table_reader import TableReader
 from fedjob_workloads._tables.site.site_table import SiteTable

@@ -12,8 +12,8 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import NO, YES, Design, Kind, Outcome
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import as_category, as_yes_or_no, column_of, gaps
+from fedjob_workloads._tables.reading.table import Column, Table, as_category, gaps
+from fedjob_workloads._tables.site.cells import as_yes_or_no, column_of
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 
 RECODE_REMEDY: Final = "correct it with data.parameters.recode"

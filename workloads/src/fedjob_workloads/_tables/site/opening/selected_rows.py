@@ -12,8 +12,8 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._numerics.patients import patient_total, patients_of
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.table import Column, Table
-from fedjob_workloads._tables.site.cells import column_of, gaps
+from fedjob_workloads._tables.reading.table import Column, Table, gaps
+from fedjob_workloads._tables.site.cells import column_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

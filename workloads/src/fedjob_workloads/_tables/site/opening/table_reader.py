@@ -126,9 +126,9 @@ class TableReader:
             numeric=numeric,
             refuses_lookalikes=self.kinds.refuses_lookalikes,
         )
-        if self.offer:
-            wanted = wanted.within(self.offer)
-        return _read_with_users(self.path, settings, wanted.with_roles(settings.group, settings.split))
+        return _read_with_users(
+            self.path, settings, wanted.within(self.offer).with_roles(settings.group, settings.split)
+        )
 
     def _without_model(self, design: Design) -> Design:
         """Turn label, time and event into ordinary columns, which an algorithm can ask for by their role."""
@@ -152,9 +152,8 @@ def read_test_table(path: Path, main_table: Table, settings: TableParameters, of
     keys = numeric | categorical | keys_of(Kind.EMPTY)
     expected = keys if main_table.has_header else frozenset()
     wanted = Wanted(expected=expected, only=keys, numeric=numeric, categorical=categorical)
-    if offer is not None:
-        # These columns have passed the check for identifiers in the main file, so ``released=None`` turns it off.
-        wanted = replace(wanted.within(offer), released=None)
+    # These columns have passed the check for identifiers in the main file, so ``released=None`` turns it off.
+    wanted = replace(wanted.within(offer), released=None)
     return _read_with_users(path, settings, wanted.with_roles(settings.group))
 
 
