@@ -5,7 +5,7 @@ levels, with -1 for a missing value. So a lookup table with one extra entry at i
 *spelling* is a level as the file writes it.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 import numpy as np
@@ -13,7 +13,8 @@ import numpy as np
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.keys import near_names
+from fedjob_protocol._tables.keys import key_among, near_names
+from fedjob_protocol._tables.preparation import OTHER
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._tables.reading.table import Column, Table
 
@@ -42,6 +43,16 @@ def as_yes_or_no(column: Column, positive: Collection[str]) -> Column:
     lookup = np.array([*is_positive, -1])
     codes = lookup[column.values]
     return replace(column, values=codes, levels=(NO, YES), spellings=("no", "yes"))
+
+
+def level_lookup(category: Column, levels: Sequence[str], *, unknown: float, missing: float) -> Array:
+    """Return the position among a model's ``levels`` of each level of a category, and then that of a missing value.
+
+    A level that the model lacks joins `OTHER`, which pools all rare values, or else gets the position ``unknown``.
+    """
+    position_of = {level: position for position, level in enumerate(levels)}
+    fallback = position_of.get(OTHER, unknown)
+    return np.array([*(position_of.get(key_among(level, position_of), fallback) for level in category.levels), missing])
 
 
 def cells_of(factors: Iterable[Array]) -> Array:

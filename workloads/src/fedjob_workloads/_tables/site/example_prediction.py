@@ -17,10 +17,11 @@ import numpy as np
 from fedjob_client._datasets.examples import LazyExamples, PromptAnswer
 from fedjob_client._training.surveyed import PredictionInputs, SurveyedTrainer
 from fedjob_client.errors import DataError
-from fedjob_client.trainer import Array, Params
+from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import IMAGES
+from fedjob_workloads._tables.site.prediction import answer_of
 
 _TEXT_FORMS: Final = 'a text, {"text": …}, {"prompt": …} or {"messages": [{"role": "user", "content": …}]}'
 _FOR_INPUTS: Final = ("text", "prompt", "answer", "messages", "label", "maxCharacters")
@@ -119,20 +120,7 @@ def predict_examples(trainer: SurveyedTrainer, params: Params, inputs: Any) -> d
     are_texts = outputs.dtype.kind in "OU"
     if are_texts:
         return {"outputs": [*map(str, outputs)]}
-    if not np.isfinite(outputs).all():
-        raise DataError("the model's outputs for these inputs are not finite numbers")
-    return _with_classes(outputs, class_names(trainer))
-
-
-def _with_classes(outputs: Array, classes: Sequence[str]) -> dict[str, Any]:
-    are_probabilities = outputs.shape[1:] == (len(classes),)
-    if classes and are_probabilities:
-        best = [classes[index] for index in outputs.argmax(axis=1)]
-        return {"outputs": best, "classes": classes, "probabilities": outputs.tolist()}
-    are_class_numbers = outputs.ndim == 1 and outputs.dtype.kind in "iu"
-    if classes and are_class_numbers:
-        return {"outputs": [classes[index] for index in outputs], "classes": classes}
-    return {"outputs": outputs.tolist()}
+    return answer_of(outputs, class_names(trainer))
 
 
 def predict_samples(trainer: SurveyedTrainer, params: Params, start: int, count: int) -> dict[str, Any]:

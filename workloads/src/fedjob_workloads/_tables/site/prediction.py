@@ -5,7 +5,7 @@ the column names and units of the sites' files. The checkpoint's preparation say
 the model's outputs back into classes or values.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -153,19 +153,24 @@ def predict_held_out(trainer: SurveyedTrainer, params: Params, count: int) -> di
 
 def _answer(outputs: Array, preparation: Preparation) -> dict[str, Any]:
     """Convert a trainer's outputs to the units or the classes of the sites' files."""
-    if not np.isfinite(outputs).all():
-        raise DataError("the model's outputs for these inputs are not finite numbers")
     if preparation.design.outcome is not Outcome.CLASSES:
-        return {"outputs": (preparation.mean + preparation.scale * outputs).tolist()}
+        return answer_of(preparation.mean + preparation.scale * outputs, classes=())
     classes: list[Any] = list(preparation.classes)
     are_integers = all(name.removeprefix("-").isdecimal() for name in classes)
     if are_integers:
         classes = [int(name) for name in classes]
+    return answer_of(outputs, classes) | {"classes": classes}
+
+
+def answer_of(outputs: Array, classes: Sequence[Any]) -> dict[str, Any]:
+    """Return the fields of a response, with classes by name if the outputs are their probabilities or positions."""
+    if not np.isfinite(outputs).all():
+        raise DataError("the model's outputs for these inputs are not finite numbers")
     are_probabilities = outputs.shape[1:] == (len(classes),)
-    if are_probabilities:
+    if classes and are_probabilities:
         likeliest = [classes[position] for position in outputs.argmax(axis=1)]
         return {"outputs": likeliest, "classes": classes, "probabilities": outputs.tolist()}
     are_positions = outputs.ndim == 1 and outputs.dtype.kind in "iu"
-    if are_positions:
+    if classes and are_positions:
         return {"outputs": [classes[position] for position in outputs], "classes": classes}
-    return {"outputs": outputs.tolist(), "classes": classes}
+    return {"outputs": outputs.tolist()}

@@ -25,7 +25,7 @@ from fedjob_protocol._tables.preparation import OTHER, Feature, Preparation
 from fedjob_protocol._tables.summary import Kind, Outcome
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Column, Table, as_category, gaps
-from fedjob_workloads._tables.site.cells import column_of
+from fedjob_workloads._tables.site.cells import column_of, level_lookup
 from fedjob_workloads._tables.site.raw import raw_inputs
 from fedjob_workloads._tables.site.site_table import Rows
 
@@ -34,31 +34,27 @@ _SPARSE_RATIO: Final = 4
 _SPARSE_CELLS: Final = 1 << 17
 
 
-def needed(preparation: Preparation) -> list[Feature]:
-    """Return the columns that give inputs."""
-    return preparation.inputs
-
-
 def wanted_by(preparation: Preparation) -> Wanted:
     """Return the settings that read the model's columns, and no others."""
-    keys = frozenset(feature.key for feature in needed(preparation))
+    keys = frozenset(feature.key for feature in preparation.inputs)
     numeric = frozenset(feature.key for feature in preparation.features if feature.levels is None)
     header_names = frozenset(key for key in keys if not key.isdecimal())  # a number is a column's position
     return Wanted(expected=header_names, only=keys, numeric=numeric, categorical=keys - numeric)
 
 
-def inputs(table: Table, rows: Array, preparation: Preparation) -> Array:
-    """Return the inputs of some rows, with the shape (rows, inputs). They are float64, or float32 if they are raw.
+def inputs(
+    table: Table,
+    rows: Array,
+    preparation: Preparation,
+    dtype: type[np.floating] = np.float64,
+    *,
+    may_be_sparse: bool = False,
+) -> Array:
+    """Return the inputs of some rows, with the shape (rows, inputs). Raw ones are always float32.
 
     Raises:
         ColumnError: A column is missing or of another kind.
     """
-    return _inputs(table, rows, preparation, np.float64)
-
-
-def _inputs(
-    table: Table, rows: Array, preparation: Preparation, dtype: type[np.floating], *, may_be_sparse: bool = False
-) -> Array:
     if preparation.is_raw:
         return raw_inputs(table, rows, preparation)
     entries = _entries(table, rows, preparation)
@@ -104,11 +100,9 @@ def _entries(table: Table, rows: Array, preparation: Preparation) -> Iterator[tu
 
 def _positions(column: Column, feature: Feature) -> Array:
     """Return each row's position among the model's levels."""
-    position_of = {level: position for position, level in enumerate(feature.levels or ())}
-    most_frequent = position_of.get(feature.usual or "", 0)
-    unknown = position_of.get(OTHER, most_frequent)  # OTHER is the level that pools all rare values
-    positions = [position_of.get(key_among(level, position_of), unknown) for level in column.levels]
-    lookup = np.array([*positions, most_frequent])  # a missing value has the code -1
+    levels = feature.levels or ()
+    most_frequent = levels.index(feature.usual) if feature.usual in levels else 0
+    lookup = level_lookup(column, levels, unknown=most_frequent, missing=most_frequent)
     return np.asarray(lookup[column.values])
 
 
@@ -153,7 +147,7 @@ def examples(rows: Rows, preparation: Preparation, dtype: type[np.floating], *, 
     if design.time is not None:
         times = rows.table.columns[design.time].values[rows.numbers]
         y = survival_labels(times, has_event=y == 1)
-    x = _inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
+    x = inputs(rows.table, rows.numbers, preparation, dtype, may_be_sparse=may_be_sparse)
     return Split(x=x, y=y, names=tuple(term.name for term in preparation.terms), patients=rows.patients)
 
 

@@ -4,18 +4,17 @@ Each column gives one input: a number in the file's unit, or a category's positi
 is standardised or filled in, and a missing value is NaN. Evaluations and predictions both encode their rows here.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 import numpy as np
 
 from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ColumnError
-from fedjob_protocol._tables.keys import key_among
-from fedjob_protocol._tables.preparation import OTHER, Preparation
+from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.reading.table import Column, Table, as_category
-from fedjob_workloads._tables.site.cells import column_of
+from fedjob_workloads._tables.reading.table import Table, as_category
+from fedjob_workloads._tables.site.cells import column_of, level_lookup
 
 _LARGEST: Final = float(np.finfo(np.float32).max)
 _BLOCK_CELLS: Final = 1 << 17
@@ -58,16 +57,8 @@ def raw_columns(table: Table, preparation: Preparation) -> Iterator[RawColumn]:
         column = column_of(table, feature.key, "that the model needs")
         if feature.levels is not None:
             category = as_category(column)
-            yield RawColumn(category.values, _level_inputs(category, feature.levels))
+            yield RawColumn(category.values, level_lookup(category, feature.levels, unknown=np.nan, missing=np.nan))
         elif column.kind in (Kind.NUMBER, Kind.EMPTY):
             yield RawColumn(column.values, level_inputs=None)
         else:
             raise ColumnError(f"column {feature.key!r} has no numbers, unlike at the other sites; code it alike")
-
-
-def _level_inputs(category: Column, model_levels: Sequence[str]) -> Array:
-    """Return `RawColumn.level_inputs`. An unknown level joins the model's pool of rare values, or counts as missing."""
-    position_of = {level: float(position) for position, level in enumerate(model_levels)}
-    unknown = position_of.get(OTHER, np.nan)
-    positions = [position_of.get(key_among(level, position_of), unknown) for level in category.levels]
-    return np.array([*positions, np.nan])

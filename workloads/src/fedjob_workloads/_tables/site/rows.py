@@ -17,12 +17,11 @@ import numpy as np
 
 from fedjob_client._models.family import Family
 from fedjob_client.data.dataset import Array, Dataset
-from fedjob_protocol._tables.keys import key_among
-from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, OTHER, Preparation
+from fedjob_protocol._tables.preparation import NOT_CATEGORICAL, Preparation
 from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 from fedjob_protocol.algorithms import AlgorithmError, Training
 from fedjob_workloads._tables.reading.table import Column, as_category, gaps
-from fedjob_workloads._tables.site.cells import as_yes_or_no, column_of
+from fedjob_workloads._tables.site.cells import as_yes_or_no, column_of, level_lookup
 from fedjob_workloads._tables.site.preprocessing import inputs
 from fedjob_workloads._tables.site.site_table import Rows
 
@@ -156,16 +155,10 @@ class PreparedRows:
 
     def _positions(self, cells: Column, levels: tuple[str, ...]) -> Array:
         """Return each row's position among the levels of all sites, or -1 for a missing value."""
-        position_of = {level: position for position, level in enumerate(levels)}
         invalid = len(levels)
-        if OTHER in position_of:  # the level that pools all rare values
-            unknown = position_of[OTHER]
-        elif self._preparation.is_raw and cells.key != self._design.label:
-            unknown = -1  # trees that continue an earlier model keep its levels, and take a new value as missing
-        else:
-            unknown = invalid
-        positions = [position_of.get(key_among(level, position_of), unknown) for level in cells.levels]
-        lookup = np.array([*positions, -1])  # the code -1 selects the last entry
+        # Trees that continue an earlier model keep its levels, and take a new value as missing.
+        takes_new_as_missing = self._preparation.is_raw and cells.key != self._design.label
+        lookup = level_lookup(cells, levels, unknown=-1 if takes_new_as_missing else invalid, missing=-1)
         codes: Array = lookup[cells.values[self._rows.numbers]]
         if (codes == invalid).any():
             raise AlgorithmError(
