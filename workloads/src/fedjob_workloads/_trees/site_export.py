@@ -25,8 +25,8 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.reading.reader import read_table
+from fedjob_workloads._tables.site.opening.settings import table_settings
 from fedjob_workloads._tables.site.preprocessing import wanted_by
-from fedjob_workloads._tables.site.site_table import table_settings
 from fedjob_workloads._trees.boosting.forest import Forest
 from fedjob_workloads._trees.xgboost_format.features import FileColumn
 from fedjob_workloads._trees.xgboost_format.model import XGBOOST, as_xgboost

@@ -25,7 +25,6 @@ from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._tables.pooled.isolation import IsolationSearch
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
-from fedjob_workloads._tables.site.statistics import usable
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet, Usage, are_similar, usage_of
 from fedjob_workloads._tables.strict.used_rows import parts_of
 
@@ -42,7 +41,7 @@ def rows_of(site: StudyTable, frame: Frame) -> Rows:
 
 def columns_of(site: StudyTable, frame: Frame) -> list[Column]:
     """Return the columns that a model sums."""
-    return [column for column in usable(site) if column.key in frame.selection.surveyed]
+    return [column for column in site.usable() if column.key in frame.selection.surveyed]
 
 
 def sets_by_model(site: StudyTable, min_cell: int) -> dict[str, list[RowSet]]:
@@ -59,7 +58,7 @@ def sets_by_model(site: StudyTable, min_cell: int) -> dict[str, list[RowSet]]:
     for key, flags in site.surveyed_rows.items():
         rows = replace(site.train, numbers=site.offered_rows[flags])
         if flags.any() and not any(np.array_equal(rows.numbers, sets[0].rows) for sets in found.values()):
-            columns = [each for each in usable(site) if np.array_equal(site.surveyed_rows.get(each.key, ()), flags)]
+            columns = [each for each in site.usable() if np.array_equal(site.surveyed_rows.get(each.key, ()), flags)]
             add(f"all that use {key}", rows, iter(()), columns)
     return found
 

@@ -33,7 +33,7 @@ from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
 from fedjob_workloads._tables.newton.strategy import Newton
-from fedjob_workloads._tables.site.trainer import TableTrainer, table_of
+from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of
 
@@ -85,14 +85,13 @@ def fit_here(trainers: Mapping[str, TableTrainer], preparation: Preparation, str
     return fit
 
 
-def rehearse(trainer: Trainer) -> SiteSummary | None:
+def rehearse(table: Trainer) -> SiteSummary | None:
     """Return the summary that a site would send; ``None`` if it has no table.
 
     Raises:
         ClientError: The job would fail, whatever the other sites have.
     """
-    table = table_of(trainer)
-    if table is None:
+    if not isinstance(table, TableTrainer):
         return None
     summary = table.summary(Question())
     site = table.site
@@ -127,8 +126,8 @@ def run(request: Request) -> Result:
             if config.algorithm is None or names_its_file:
                 raise
             raise DataError(f"{name}: {error}") from error
-        table = table_of(loaded.trainer)
-        if table is None:
+        table = loaded.trainer
+        if not isinstance(table, TableTrainer):
             raise DataError(f"{config.group} has the data set {config.data.name}; a data check needs table")
         trainers[name] = table
         if digest := data_info(loaded).get("rows_digest"):

@@ -6,8 +6,8 @@ from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_workloads._tables.site.example_table import ExampleTable
-from fedjob_workloads._tables.site.site_table import SiteTable, coded
-from fedjob_workloads._tables.site.statistics import usable
+from fedjob_workloads._tables.site.opening.labels import coded
+from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.workload import trainer_part_of_model
 
 
@@ -24,7 +24,7 @@ def training_labels(request: SurveyRequest) -> dict[int, tuple[Array, int | None
     levels = in_order({level for site in sites.values() for level in site.train.outcome.levels})
     labels = {}
     for index, site in sites.items():
-        train, _ = site.used(column.key for column in usable(site))  # the rows that a job with all columns would use
+        train, _ = site.used(site.usable_keys())  # the rows that a job with all columns would use
         classes = levels
         if site.design.classes and not site.design.positive:  # listed in the manifest, and not merged into yes and no
             classes = site.design.classes

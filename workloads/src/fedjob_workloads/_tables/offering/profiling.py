@@ -68,7 +68,7 @@ from fedjob_workloads._tables.reading.split_column import given_split
 from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.missing_codes import missing_codes
-from fedjob_workloads._tables.site.site_table import Rows
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.survey.rules import ENOUGH_ROWS
 
 _ANSWERS: Final = {NO: "no", YES: "yes"}

@@ -21,7 +21,6 @@ from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._tables.schemas.withheld import of_model
 from fedjob_workloads._tables.site.guard import TableGuard
-from fedjob_workloads._tables.site.statistics import usable
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.strict.history import (
     EarlierJobError,
@@ -96,7 +95,7 @@ class OwnRules:
         if isinstance(guard, ClientError):  # so `allow` refuses the analysis
             return OtherJobs(is_exposed=True)
         site = guard.source.site
-        keys = [column.key for column in usable(site)]
+        keys = site.usable_keys()
         _, held_out = site.used(keys)
         if site.holds_out and 0 < held_out.patient_count < guard.source.limits.min_cell and not clearance.is_exception:
             return OtherJobs(is_exposed=True, objection=_HELD_OUT)

@@ -31,7 +31,6 @@ from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.cells import column_of
 from fedjob_workloads._tables.site.site_table import SiteTable
-from fedjob_workloads._tables.site.statistics import usable
 from fedjob_workloads._tables.survey.open_label import UNSTATED
 from fedjob_workloads._tables.survey.totals import COUNTS, SUMS, UNREADABLE, places, sample_figures, with_patient_rows
 
@@ -86,7 +85,7 @@ def blank_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> SiteSum
 
 def summary_figures(site: SiteTable, blank: SiteSummary, summary: SiteSummary) -> dict[str, int]:
     """Return a site's summary as a vector with the layout of the blank, by names such as ``label/missing``."""
-    train, _ = site.used(column.key for column in usable(site))
+    train, _ = site.used(site.usable_keys())
     label_columns = {"label/": train.label, "outcome/": train.outcome}
     figures = {name: getattr(summary, name) for name in COUNTS} | sample_figures(summary)
     if blank.design.data_set:
@@ -130,7 +129,7 @@ def manifest_summary(site: SiteTable, columns: Sequence[DeclaredColumn]) -> Site
         total, squares = power_sums(count=1, mean=declared.mean, squared_deviations=declared.scale**2)
         return column.model_copy(update={"levels": (), "counted": 1, "total": total, "squares": squares})
 
-    train, _ = site.used(column.key for column in usable(site))
+    train, _ = site.used(site.usable_keys())
     fields = {
         "rows": len(train.numbers),
         "label": filled(blank.label),

@@ -22,18 +22,17 @@ from fedjob_client._datasets.downloads import local_data
 from fedjob_client._datasets.examples import LazyExamples
 from fedjob_client._datasets.offer import offer_of
 from fedjob_client._datasets.parameters import read_parameters
-from fedjob_client._datasets.partition import WITHOUT_LABELS, Parts, held_out_owners, owners
 from fedjob_client._datasets.shared import Results, SharedData
-from fedjob_client._datasets.whole_groups import group_owners, held_out, single_groups
+from fedjob_client._datasets.whole_groups import held_out, single_groups
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client.data.dataset import Array, Split, path_of
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.keys import in_order, key_among, name_key
+from fedjob_protocol._tables.keys import key_among, name_key
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome
-from fedjob_protocol.config import DataConfig, PartitionConfig, PartitionScheme
+from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.media.images import ImagesParameters
 from fedjob_workloads._tables.media.label_warnings import Fault, class_doubts, contradictions
@@ -42,10 +41,11 @@ from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each
 from fedjob_workloads._tables.reading.table import Column, Table, gaps
 from fedjob_workloads._tables.site.opening.labels import blank_label
-from fedjob_workloads._tables.site.opening.splits import at_most
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.opening.splits import at_most, partition_rows
 from fedjob_workloads._tables.site.opening.table_reader import design_of
 from fedjob_workloads._tables.site.preprocessing import examples
-from fedjob_workloads._tables.site.site_table import Rows, SiteTable, coded
+from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.survey.warnings import unused_split
 
 LABEL: Final = "label"
@@ -64,6 +64,19 @@ class ExampleRows(Rows):
     groups: Array
     """The group of every row of the listing."""
 
+    @property
+    @override
+    def users(self) -> Array | None:
+        """The user of each of these rows. Without a column of users, each patient is one."""
+        if self.table.users is None:
+            return self.units if self.listing.has_patients else None
+        return np.asarray(self.table.users[self.numbers])
+
+    @property
+    @override
+    def units(self) -> Array:
+        return np.asarray(self.groups[self.numbers])
+
     @override
     def refuse(self, column: Column, is_wrong: Array, problem: str) -> None:
         """Raise `ColumnError` for the first wrong label, which is a cell of a file or the name of a folder."""
@@ -77,7 +90,7 @@ class ExampleRows(Rows):
 
     def shares_group_with(self, other: "ExampleRows") -> bool:
         """Return whether some group has examples among both selections."""
-        return bool(np.isin(self.groups[self.numbers], other.groups[other.numbers]).any())
+        return bool(np.isin(self.units, other.units).any())
 
 
 class ExampleTable(SiteTable):
@@ -121,7 +134,7 @@ class ExampleTable(SiteTable):
             cache.once("checked", lambda: self.check_classes(*self._whole))
         self.train, self.test = cache.once("limited", self._limited)
         if scheme is not None:
-            train_parts, test_parts = cache.once("parts", lambda: self._parts(scheme))
+            train_parts, test_parts = cache.once("parts", lambda: partition_rows(self.train, self.test, scheme))
             self._keep_part(train_parts, test_parts, scheme)
             if self._decodes_only_own_part:
                 self.train, self.test, self.unreadable = cache.once(("readable", scheme.index), self._readable_part)
@@ -324,30 +337,6 @@ class ExampleTable(SiteTable):
         train = replace(whole, numbers=whole.numbers[~is_held_out])
         test = replace(whole, numbers=whole.numbers[is_held_out])
         return train, test
-
-    def _parts(self, scheme: PartitionConfig) -> tuple[Parts, Parts]:
-        """Assign each training example and each held-out example to a client."""
-        train = self.train
-        test = self.test
-        has_label = bool(train.label.key)
-        if not has_label and scheme.scheme not in WITHOUT_LABELS:
-            raise SettingsError(f"data.partition: {scheme.scheme} needs labels; use IID or QuantitySkew")
-        levels = in_order({*train.label.levels, *test.label.levels})
-        train_labels = coded(train.label, levels, train.numbers)
-        test_labels = coded(test.label, levels, test.numbers)
-        train_groups = train.groups[train.numbers]
-        test_groups = test.groups[test.numbers]
-        if scheme.scheme is PartitionScheme.BY_USER:
-            train_users = train.users
-            test_users = test.users
-            if self._user is None and train.listing.has_patients:  # each patient is a user
-                train_users = train_groups
-                test_users = test_groups
-            train_owners = owners(train_labels, scheme, train_users)
-            test_owners = held_out_owners(train_labels, test_labels, scheme, (train_users, test_users))
-        else:
-            train_owners, test_owners = group_owners((train_groups, train_labels), (test_groups, test_labels), scheme)
-        return Parts(train_owners, scheme.count), Parts(test_owners, scheme.count)
 
 
 def _has_both_sides(rows: ExampleRows) -> bool:

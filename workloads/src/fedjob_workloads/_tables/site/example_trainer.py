@@ -26,7 +26,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TABLE, Question
 from fedjob_protocol.config import ClientConfig, Role
 from fedjob_workloads._tables.site.example_prediction import answer_for_examples
-from fedjob_workloads._tables.site.example_table import ExampleRows, ExampleTable
+from fedjob_workloads._tables.site.example_table import ExampleTable
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.source import TableJob, TableSource
@@ -81,7 +81,7 @@ class ExampleTrainer(TableTrainer):
     @override
     def held_out_groups(self) -> Array | None:
         rows = self.site.test
-        return rows.groups[rows.numbers] if isinstance(rows, ExampleRows) and rows.listing.has_patients else None
+        return rows.units if rows.listing.has_patients else None
 
     @override
     def check_evaluated_rows(self) -> None:
@@ -166,8 +166,3 @@ def _readers_of(data_set: str) -> str:
         return "a trainer"
     models.sort(key=lambda name: MODEL_TRAITS[name].generates_text)
     return f"{' or '.join(models)}, or a trainer"
-
-
-def examples_of(trainer: Trainer | None) -> ExampleTrainer | None:
-    """Return the wrapper that holds the data set ``images`` or ``texts``; ``None`` for all other data."""
-    return trainer if isinstance(trainer, ExampleTrainer) else None

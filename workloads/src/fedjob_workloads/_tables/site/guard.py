@@ -39,7 +39,7 @@ from fedjob_workloads._tables.site.preprocessing import inputs
 from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.small_groups import small_groups
 from fedjob_workloads._tables.site.source import TableSource
-from fedjob_workloads._tables.site.statistics import check_rows, usable
+from fedjob_workloads._tables.site.statistics import check_rows
 from fedjob_workloads._tables.strict.examples import check_combinations
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.one_site import OwnStudy
@@ -76,7 +76,7 @@ class TableGuard:
         site = self.source.site
         train = self.source.training_rows()
         preparation = own_preparation(summary, self.source.model_name)
-        self._check_limits(train, preparation, columns=usable(site))
+        self._check_limits(train, preparation, columns=site.usable())
         self._check_combinations(train, preparation)
         site.check_classes(site.train, site.test)
 
@@ -96,7 +96,7 @@ class TableGuard:
         """Record the job's rows in a site's history, now and in each later call of `record_rows`."""
         self._history = history
         if self._whole_file is not None:
-            history.use(*self.row_sets(column.key for column in usable(self.source.site)), self._own_study)
+            history.use(*self.row_sets(self.source.site.usable_keys()), self._own_study)
 
     def record_rows(self, input_keys: Iterable[str]) -> None:
         """Record the rows of a model with these inputs, whose missing values decide which rows it drops.

@@ -7,7 +7,6 @@ them. A user confirms such a column by listing it in ``data.parameters.categoric
 from collections.abc import Iterator
 
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._tables.reading.personal import personal_content
 from fedjob_workloads._tables.site.opening.settings import column_keys
 from fedjob_workloads._tables.site.site_table import SiteTable
@@ -15,15 +14,9 @@ from fedjob_workloads._tables.site.site_table import SiteTable
 
 def personal_columns(site: SiteTable) -> dict[str, str]:
     """Return what each unconfirmed personal column seems to hold, by its key, which is its normalised name."""
-    contents = {}
-    for column in site.features:
-        can_be_input = column.kind in (Kind.NUMBER, Kind.CATEGORY)
-        if can_be_input and (content := personal_content(column)):
-            contents[column.key] = content
-    if not contents:
-        return {}
     confirmed = column_keys([*site.settings.categorical, *site.settings.numeric])
-    return {key: content for key, content in contents.items() if key not in confirmed}
+    unconfirmed = (column for column in site.usable() if column.key not in confirmed)
+    return {column.key: content for column in unconfirmed if (content := personal_content(column))}
 
 
 def personal_warnings(site: SiteTable) -> Iterator[str]:

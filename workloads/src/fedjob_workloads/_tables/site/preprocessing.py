@@ -26,8 +26,8 @@ from fedjob_protocol._tables.summary import Kind, Outcome
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.table import Column, Table, as_category, gaps
 from fedjob_workloads._tables.site.cells import column_of, level_lookup
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.raw import raw_inputs
-from fedjob_workloads._tables.site.site_table import Rows
 
 _SPARSE_RATIO: Final = 4
 """The number of inputs for each column above which a matrix of more than `_SPARSE_CELLS` is kept sparse."""

@@ -15,7 +15,6 @@ import numpy as np
 from fedjob_protocol._tables.summary import NO, YES, ColumnSummary, Question, SiteSummary
 from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.site.site_table import SiteTable
-from fedjob_workloads._tables.site.statistics import usable
 
 MAX_PARTS: Final = 100
 """The most clients of one file that send rare counts. In smaller parts most values are rare, which is too many."""
@@ -25,7 +24,7 @@ def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) 
     """Add the counts that the rule on small cells has left out. A value that is rare at every site stays unnamed."""
     if site.config.partition is not None and site.config.partition.count > MAX_PARTS:
         return summary
-    train, _ = site.used(column.key for column in usable(site) if column.key not in question.left_out)
+    train, _ = site.used(site.usable_keys(question.left_out))
 
     def completed(summarised: ColumnSummary, column: Column) -> ColumnSummary:
         if not summarised.has_rare:

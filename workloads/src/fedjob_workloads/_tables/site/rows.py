@@ -22,8 +22,8 @@ from fedjob_protocol._tables.summary import NO, UNUSABLE, YES, Kind, Outcome
 from fedjob_protocol.algorithms import AlgorithmError, Training
 from fedjob_workloads._tables.reading.table import Column, as_category, gaps
 from fedjob_workloads._tables.site.cells import as_yes_or_no, column_of, level_lookup
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.preprocessing import inputs
-from fedjob_workloads._tables.site.site_table import Rows
 
 
 class PreparedRows:

@@ -5,7 +5,7 @@ Its `Design` holds the settings in which all sites must agree, such as the label
 another way subclasses it.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
@@ -21,17 +21,16 @@ from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._numerics.patients import has_repeats
 from fedjob_protocol._policy.output import OutputGate
 from fedjob_protocol._registry.model_traits import model_traits
-from fedjob_protocol._tables.summary import Design, Outcome
+from fedjob_protocol._tables.summary import Design, Kind, Outcome
 from fedjob_protocol.config import DataConfig, PartitionConfig
 from fedjob_protocol.wire import Answer, Message
 from fedjob_workloads._tables.data_set import TableParameters
 from fedjob_workloads._tables.reading.held_out import check_not_member
 from fedjob_workloads._tables.reading.options import Wanted
-from fedjob_workloads._tables.reading.table import Table, gaps
+from fedjob_workloads._tables.reading.table import Column, Table, gaps
 from fedjob_workloads._tables.site.data_use import DataUse
 from fedjob_workloads._tables.site.opening.labels import (
     RECODE_REMEDY,
-    coded,
     labelled_rows,
     refuse_other_labels,
     rows_without_model,
@@ -40,8 +39,6 @@ from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import check_for_model, settings_without_model, table_settings
 from fedjob_workloads._tables.site.opening.splits import at_most, partition_rows, split_rows
 from fedjob_workloads._tables.site.opening.table_reader import TableReader, read_test_table, unmatched_keys
-
-__all__ = ["Rows", "SiteTable", "coded", "table_settings"]
 
 
 class SiteTable:
@@ -128,6 +125,14 @@ class SiteTable:
     def offers(self, key: str) -> bool:
         """Return whether a job may learn of a column that is not ignored."""
         return self._offer is None or self._offer.shows(key)
+
+    def usable(self) -> list[Column]:
+        """Return the columns that could be inputs."""
+        return [column for column in self.features if column.kind in (Kind.NUMBER, Kind.CATEGORY)]
+
+    def usable_keys(self, left_out: Collection[str] = ()) -> list[str]:
+        """Return the keys of the `usable` columns, apart from some."""
+        return [column.key for column in self.usable() if column.key not in left_out]
 
     def used(self, keys: Iterable[str]) -> tuple[Rows, Rows]:
         """Return the training and held-out rows for a model of these columns; raise `ColumnError` if none is left."""

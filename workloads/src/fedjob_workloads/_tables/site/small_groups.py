@@ -17,7 +17,8 @@ from fedjob_workloads._tables.formula import tree
 from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.reading.table import Column, gaps
 from fedjob_workloads._tables.schemas import withheld
-from fedjob_workloads._tables.site.site_table import Rows, SiteTable
+from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.site_table import SiteTable
 
 
 def small_groups(site: SiteTable, train: Rows, inputs: Iterable[Column], offer: Offer) -> set[str]:

@@ -31,7 +31,7 @@ from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.preprocessing import examples, substitutions, wanted_by
 from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.site_table import SiteTable
-from fedjob_workloads._tables.site.statistics import summarise, usable
+from fedjob_workloads._tables.site.statistics import summarise
 
 _SHARED_DESIGN_FIELDS: Final = ("outcome", "label", "time", "positive", "roles", "has_formula")
 """The fields of `Design` in which a site has to agree with the model."""
@@ -102,7 +102,7 @@ class TableSource:
 
     def training_rows(self) -> Rows:
         """Return the training rows of a model that has every usable column as an input."""
-        train, _ = self.site.used(column.key for column in usable(self.site))
+        train, _ = self.site.used(self.site.usable_keys())
         return train
 
     def count_without_summary(self) -> int | None:

@@ -59,11 +59,6 @@ def check_rows(rows: int, limits: Disclosure, patients: Array | None = None) -> 
         raise RefusedError(f"statistics.minRows: this site has {few} to train on")
 
 
-def usable(site: SiteTable) -> list[Column]:
-    """Return the columns that could be inputs."""
-    return [column for column in site.features if column.kind in (Kind.NUMBER, Kind.CATEGORY)]
-
-
 def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_all: bool = False) -> SiteSummary:
     """Return a site's answer to the survey; with ``names_all``, it also names the rare values.
 
@@ -71,7 +66,7 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         RefusedError: The site has too few rows.
         DataError: It has none, too many columns, numbers that are too large, or a split in codes.
     """
-    train, test = site.used(column.key for column in usable(site) if column.key not in question.left_out)
+    train, test = site.used(site.usable_keys(question.left_out))
     if not site.sends_true_sums:  # otherwise, the sites have counted their patients together
         check_rows(len(train.numbers), limits, train.patients)
     _refuse_coded_split(site)
@@ -185,7 +180,7 @@ def _refuse_coded_split(site: SiteTable) -> None:
     """Raise `ColumnError` if an input seems to mark training and test rows, unless its codes are listed as valid."""
     if site.design.outcome is Outcome.NONE or site.train.table.split is not None:
         return
-    for column in usable(site):
+    for column in site.usable():
         if not has_split_title(column.key) or site.settings.valid_keys(column.key):
             continue
         category = as_category(column)

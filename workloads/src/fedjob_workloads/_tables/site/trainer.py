@@ -51,7 +51,7 @@ from fedjob_workloads._tables.site.record_privacy import check_listed
 from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob
-from fedjob_workloads._tables.site.statistics import check_rows, usable
+from fedjob_workloads._tables.site.statistics import check_rows
 from fedjob_workloads._tables.site.workload import trainer_part_of
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.survey.examples import noun
@@ -235,7 +235,7 @@ class TableTrainer(SurveyedTrainer):
         source = self.table_source
         if question.has_values:  # all sites together show that the label is a quantity, and not classes
             source.settle_label(Outcome.VALUES)
-        self._guard.record_rows(column.key for column in usable(self.site) if column.key not in question.left_out)
+        self._guard.record_rows(self.site.usable_keys(question.left_out))
         summary = source.summarise(question)
         if source.is_own_client and not self.config.privacy:
             return with_rare_counts(summary, self.site, question)
@@ -426,8 +426,3 @@ def _check_single_records(train: Rows) -> None:
         raise SettingsError(f"privacy.differential: unit Record {problem}; {remedy}")
     if key := train.table.likely_group:  # a column that looks like the id of a patient
         _log.warning("unit Record protects single rows, but by column %r patients have several; %s", key, remedy)
-
-
-def table_of(trainer: Trainer | None) -> TableTrainer | None:
-    """Return the trainer if it holds a table, images or texts; ``None`` if it reads its data itself."""
-    return trainer if isinstance(trainer, TableTrainer) else None

@@ -30,8 +30,8 @@ from fedjob_protocol._tables.summary import SURVEYED, Outcome
 from fedjob_protocol.config import ClientConfig, DataConfig
 from fedjob_workloads._tables.reading.held_out import training_rows
 from fedjob_workloads._tables.reading.options import format_among
-from fedjob_workloads._tables.site.example_trainer import ExampleTrainer, examples_of
-from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance, table_of
+from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
+from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance
 from fedjob_workloads._tables.strict.examples import check_examples
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
@@ -76,15 +76,15 @@ def guard_rows(
             marks=_marks(site, offer.data),
             cohort=cohort_conditions(definition_of(project.document)) if project else (),
         )
-    if (examples := examples_of(trainer)) is not None:  # images or texts
+    if isinstance(trainer, ExampleTrainer):  # images or texts
         if history:
-            history.use(_as_whole_file(examples), used_rows(examples.site, columns=(), min_cell=limits.min_cell))
-    elif (table := table_of(trainer)) is not None:
-        if awaits_clearance(table):  # the project's screening compares and stores its rows
+            history.use(_as_whole_file(trainer), used_rows(trainer.site, columns=(), min_cell=limits.min_cell))
+    elif isinstance(trainer, TableTrainer):
+        if awaits_clearance(trainer):  # the project's screening compares and stores its rows
             return
-        _check_has_rows(site, table)
+        _check_has_rows(site, trainer)
         if history:
-            table._keep_history(history)  # noqa: SLF001 - no part of the released class
+            trainer._keep_history(history)  # noqa: SLF001 - no part of the released class
     elif config.data.name not in SURVEYED:  # arrays or csv; under the other names, a custom trainer reads the files
         dataset = trainer.dataset if isinstance(trainer, BuiltinTrainer) else _data_of_own_trainer(context)
         split = dataset.train

@@ -38,6 +38,11 @@ class Rows:
         return patients_of(self.table.patients, self.numbers)
 
     @property
+    def units(self) -> Array | None:
+        """A hash for each of these rows, by which some have to stay at one client."""
+        return self.patients
+
+    @property
     def patient_count(self) -> int:
         """The number of patients in these rows."""
         return patient_total(len(self.numbers), self.patients)

@@ -56,13 +56,12 @@ def partition_rows(train: Rows, test: Rows, scheme: PartitionConfig) -> tuple[Pa
     """Assign each training row and each held-out row to a client."""
     has_label = bool(train.label.key)
     if not has_label and scheme.scheme not in WITHOUT_LABELS:
-        raise SettingsError(f"data.partition: {scheme.scheme} needs a model's labels; use IID or QuantitySkew")
+        raise SettingsError(f"data.partition: {scheme.scheme} needs labels to predict; use IID or QuantitySkew")
     levels = in_order({*train.outcome.levels, *test.outcome.levels})
     train_labels = coded(train.outcome, levels, train.numbers)
     test_labels = coded(test.outcome, levels, test.numbers)
-    if train.patients is not None and test.patients is not None and scheme.scheme is not PartitionScheme.BY_USER:
-        # All rows of a patient go to the same client.
-        train_owners, test_owners = group_owners((train.patients, train_labels), (test.patients, test_labels), scheme)
+    if train.units is not None and test.units is not None and scheme.scheme is not PartitionScheme.BY_USER:
+        train_owners, test_owners = group_owners((train.units, train_labels), (test.units, test_labels), scheme)
     else:
         train_owners = owners(train_labels, scheme, train.users)
         test_owners = np.empty(0, np.int64)
