@@ -11,7 +11,7 @@ Start with `trainer`, which implements the client's `SurveyedTrainer` with these
 
 - Reading: `source` opens a `site_table`, with the functions in `opening`.
 - The survey: `statistics` and `column_summary`; under ``spec.privacy``, `declared`.
-- Refusals: `guard` applies `limits`, `small_groups` and `strict`.
+- Refusals: `guard` applies `small_groups` and `strict`.
 - Encoding: `preprocessing` for trainers, `rows` for algorithms, and `prediction` for new rows.
 
 To the survey, images and texts are a table that has only a label (`example_table`). So they share its classes, limits,

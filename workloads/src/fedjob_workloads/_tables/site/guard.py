@@ -12,13 +12,16 @@ A site also keeps a history, since the difference between two similar jobs would
 Only a member has an offer.
 """
 
+import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from typing import Final, TypeAlias
 
 import numpy as np
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT
-from fedjob_client._datasets.offer import Offer
+from fedjob_client._datasets.offer import Offer, small_groups_rule
+from fedjob_client._policy.records import RecordDemand
 from fedjob_client.data.dataset import Array, Dataset
 from fedjob_client.errors import ColumnError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
@@ -26,17 +29,19 @@ from fedjob_protocol._numerics.patients import counted_unit
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._steps.averaging import as_algorithm
 from fedjob_protocol._steps.loading import load
+from fedjob_protocol._tables.fit import MAX_PARAMETERS
 from fedjob_protocol._tables.keys import name_key
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import SiteSummary
+from fedjob_protocol._tables.summary import NO, YES, SiteSummary
+from fedjob_protocol.algorithms import DisclosureError, State
 from fedjob_protocol.config import Role
+from fedjob_workloads._tables.reading.singling_out import singles_out
 from fedjob_workloads._tables.reading.table import Column, as_category
 from fedjob_workloads._tables.site.cells import column_of
-from fedjob_workloads._tables.site.limits import EncodedColumn, check_limits, check_parameters, objections
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.opening.settings import table_settings
 from fedjob_workloads._tables.site.preprocessing import inputs
-from fedjob_workloads._tables.site.rows import PreparedRows
+from fedjob_workloads._tables.site.rows import JoiningSite, PreparedRows
 from fedjob_workloads._tables.site.small_groups import small_groups
 from fedjob_workloads._tables.site.source import TableSource
 from fedjob_workloads._tables.site.statistics import check_rows
@@ -47,6 +52,13 @@ from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_workloads._tables.strict.used_rows import summed_columns, used_rows
 from fedjob_workloads._tables.strict.whole_file import WholeFile, read_whole
 from fedjob_workloads._tables.survey.pooling import own_preparation
+
+_REMEDY: Final = "use fewer columns, or state the exception in the site's policy"
+
+EncodedColumn: TypeAlias = tuple[str, Array, Array | None]
+"""The key of a column, its values as a model sees them, and the patient of each value."""
+
+_log = logging.getLogger(__name__)
 
 
 class TableGuard:
@@ -79,6 +91,20 @@ class TableGuard:
         self._check_limits(train, preparation, columns=site.usable())
         self._check_combinations(train, preparation)
         site.check_classes(site.train, site.test)
+
+    def check_listed(self, demand: RecordDemand, preparation: Preparation) -> None:
+        """Refuse a column or a class that a site with ``require.recordPrivacy`` has not listed.
+
+        The server writes the preparation. If it could name any class or column, the errors of the client would tell it
+        which of them occur in the rows, which no noise hides.
+        """
+        for feature in preparation.features:
+            demand.check_column(feature.key, is_category=feature.levels is not None)
+        design = self.source.site.design
+        classes = design.classes if design.positive is None else (NO, YES)
+        if set(preparation.classes) != set(classes or ()):
+            problem = f"the model has other classes than the site lists for {demand.data}"
+            raise RefusedError(f"require.recordPrivacy: {problem}")
 
     def check_model(self, preparation: Preparation, training_rows: Callable[[], Rows], dataset: Dataset) -> None:
         """Check the columns as a model uses them, and record its rows in the history."""
@@ -167,31 +193,54 @@ class TableGuard:
         columns: Iterable[Column] = (),
         encoded: Iterable[EncodedColumn] = (),
     ) -> None:
-        """Refuse too many parameters, and small groups in the outcome, in ``columns`` of the file or in ``encoded``."""
+        """Refuse too many parameters, and small groups in the outcome, in ``columns`` of the file or in ``encoded``.
+
+        The refusal has every rule that is broken, so that one change of the policy is enough.
+        """
         source = self.source
+        limits = source.limits
         if source.traits.fits_regression:
-            intercepts = int(model_traits(source.model_name).has_intercept)
-            parameters = len(preparation.terms) + intercepts
-            check_parameters(source.config.site_algorithm.name, parameters)
+            self._check_parameters(preparation)
         if source.clearance and (source.clearance.is_pooled or source.clearance.is_exception):
             return
-        small_keys: set[str] = set()
-        if source.offer:
-            small_keys = small_groups(source.site, train, columns, source.offer)
-        broken_rules = self._objections_of_algorithm(train, preparation)
-        check_limits(broken_rules, encoded, source.limits, small_keys, counted_unit(train.patients))
+        small_keys = small_groups(source.site, train, columns, source.offer) if source.offer else set()
+        objection = self._objection_of_algorithm(train, preparation)
+        if not limits.allow_small_groups:
+            small_keys |= {key for key, values, patients in encoded if singles_out(values, limits.min_cell, patients)}
+        if small_keys:
+            reasons = [] if objection is None else [objection.removesuffix(f"; {_REMEDY}")]  # it is stated at the end
+            reasons.append(small_groups_rule(small_keys, limits.min_cell, counted_unit(train.patients)))
+            raise RefusedError("; ".join([*reasons, _REMEDY]))
+        if objection is not None:
+            raise RefusedError(objection)
 
-    def _objections_of_algorithm(self, train: Rows, preparation: Preparation) -> list[str]:
+    def _check_parameters(self, preparation: Preparation) -> None:
+        """Raise `SettingsError` if a regression is too large for any site."""
+        parameters = len(preparation.terms) + int(model_traits(self.source.model_name).has_intercept)
+        if parameters > MAX_PARAMETERS:
+            algorithm = self.source.config.site_algorithm.name
+            excess = f"the columns give {parameters} parameters, more than {MAX_PARAMETERS}"
+            raise SettingsError(f"strategy {algorithm}: {excess}; list some in data.parameters.ignore, or use FedAvg")
+
+    def _objection_of_algorithm(self, train: Rows, preparation: Preparation) -> str | None:
         """Apply the disclosure rule of an algorithm that sends sums over rows, unless the job's owner has the file."""
         source = self.source
-        if source.traits.trains or source.limits == OWN_CLIENT:
-            return []
+        limits = source.limits
+        if source.traits.trains or limits == OWN_CLIENT:
+            return None
         try:
             algorithm = source.algorithm or as_algorithm(load(source.config.site_algorithm))
         except Refusal as refusal:
             raise SettingsError(refusal.detail) from refusal
         rows = PreparedRows(train, preparation, dataset=None, family=source.family)
-        return objections(algorithm, rows, preparation, source.limits)
+        site = JoiningSite(table=rows, min_cell=limits.smallest_group, max_parameter_ratio=limits.max_parameter_ratio)
+        try:
+            algorithm.check_disclosure(State(preparation=preparation), site)
+        except DisclosureError as error:
+            return str(error)
+        except Exception:  # noqa: BLE001 - the check may need a model or all sites' levels; each round repeats it
+            _log.debug("cannot check the algorithm's disclosure before round 1", exc_info=True)
+        return None
 
 
 def _input_columns(train: Rows, preparation: Preparation) -> Iterator[Column]:

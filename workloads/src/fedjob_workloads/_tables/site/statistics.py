@@ -22,6 +22,8 @@ from fedjob_protocol._tables.summary import (
     MAX_KEY,
     MAX_LEVELS,
     MAX_NOTES,
+    NO,
+    YES,
     ColumnSummary,
     Kind,
     Leak,
@@ -50,6 +52,8 @@ from fedjob_workloads._tables.site.small_groups import withheld_columns
 
 MAX_SUMMARY_BYTES: Final = 700_000
 """The largest summary. A member's answer may have 1 MiB, in which the summary is quoted."""
+MAX_PARTS: Final = 100
+"""The most clients of one file that send rare counts. In smaller parts most values are rare, which is too many."""
 
 
 def check_rows(rows: int, limits: Disclosure, patients: Array | None = None) -> None:
@@ -116,6 +120,32 @@ def summarise(site: SiteTable, question: Question, limits: Disclosure, *, names_
         limit = f"a data check takes {MAX_COLUMNS} columns, and {MAX_SUMMARY_BYTES} bytes of names and values"
         raise ColumnError(f"{limit}; the table has {len(site.features)} columns; list some in data.parameters.ignore")
     return summary
+
+
+def with_rare_counts(summary: SiteSummary, site: SiteTable, question: Question) -> SiteSummary:
+    """Add the counts of the rare values that some site has named, so that the totals of a report are true.
+
+    If 3 smokers at one site and 40 at another were reported as 40, the total would be wrong. This is only for a client
+    that the job's owner has started, and whose file the owner has anyway.
+    """
+    if site.config.partition is not None and site.config.partition.count > MAX_PARTS:
+        return summary
+    train, _ = site.used(site.usable_keys(question.left_out))
+
+    def completed(summarised: ColumnSummary, column: Column) -> ColumnSummary:
+        if not summarised.has_rare:
+            return summarised
+        nameable = {NO, YES, *question.known.get(summarised.key, ())}
+        omitted = nameable - {level.key for level in summarised.levels}
+        filled = train.where(~gaps(column))
+        counts = np.bincount(column.values[filled.numbers].astype(int)).tolist()
+        levels = column.levels or (NO, YES)  # a column of numbers has rare levels only if all are 0 or 1
+        rare_rows = {key: rows for key, rows in zip(levels, counts, strict=False) if rows and key in omitted}
+        return summarised.model_copy(update={"rare_rows": rare_rows})
+
+    outcome = completed(summary.outcome, train.outcome)
+    columns = tuple(map(completed, summary.columns, site.features))
+    return summary.model_copy(update={"outcome": outcome, "columns": columns})
 
 
 class _Summariser:

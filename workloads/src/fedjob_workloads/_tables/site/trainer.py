@@ -46,12 +46,10 @@ from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.prediction import answer_for_rows
 from fedjob_workloads._tables.site.preprocessing import continued
-from fedjob_workloads._tables.site.rare_counts import with_rare_counts
-from fedjob_workloads._tables.site.record_privacy import check_listed
 from fedjob_workloads._tables.site.rows import PreparedRows
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob
-from fedjob_workloads._tables.site.statistics import check_rows
+from fedjob_workloads._tables.site.statistics import check_rows, with_rare_counts
 from fedjob_workloads._tables.site.workload import trainer_part_of
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.survey.examples import noun
@@ -262,11 +260,11 @@ class TableTrainer(SurveyedTrainer):
     def prepare(self, preparation: Preparation) -> None:
         if preparation == self.preparation:
             return
+        self._check_is_open()
         if demand := record_demand(self.config):  # first, since the errors of converting rows tell about them
-            check_listed(demand, self.site.design, preparation)
+            self._guard.check_listed(demand, preparation)
         self.workload_part.check_checkpoint(preparation)
         source = self.table_source
-        self._check_is_open()
         if source.clearance and preparation.design.clearance != source.clearance:
             raise RefusedError("project: the model has another clearance than the sites have agreed on")
 

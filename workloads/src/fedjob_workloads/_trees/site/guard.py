@@ -15,8 +15,7 @@ from typing_extensions import override
 from fedjob_client.data.dataset import Dataset
 from fedjob_protocol._numerics.patients import patients_of
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_workloads._tables.site.guard import TableGuard
-from fedjob_workloads._tables.site.limits import EncodedColumn
+from fedjob_workloads._tables.site.guard import EncodedColumn, TableGuard
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
 from fedjob_workloads._tables.site.raw import raw_columns
 from fedjob_workloads._tables.site.statistics import check_rows
