@@ -495,13 +495,13 @@ BUILT_IN: Final[Mapping[str, tuple[type[Message] | str, str]]] = {
     "cifar10": (NoParameters, "fedjob_client._datasets.cifar10:cifar10"),
     "csv": (CsvParameters, "fedjob_workloads._tables.csv.table:csv_table"),
     "digits": (NoParameters, "fedjob_client._datasets.digits:digits"),
-    "images": (ImagesParameters, "fedjob_workloads._tables.media.images:images"),
+    "images": (ImagesParameters, "fedjob_workloads._tables.media.data_sets:images"),
     "mnist": (NoParameters, "fedjob_client._datasets.mnist:mnist"),
     "npz": (NpzParameters, "fedjob_client._datasets.npz:npz"),
     "synthetic-linear": (LinearDataParameters, "fedjob_client._datasets.synthetic:synthetic_linear"),
     "synthetic-logistic": (LogisticDataParameters, "fedjob_client._datasets.synthetic:synthetic_logistic"),
     "table": (TableParameters, "fedjob_workloads._tables.data_set:table"),
-    "texts": (TextsParameters, "fedjob_workloads._tables.media.texts:texts"),
+    "texts": (TextsParameters, "fedjob_workloads._tables.media.data_sets:texts"),
 }
 """The class of the parameters or its ``module:name``, and the ``module:name`` of the implementation."""
 

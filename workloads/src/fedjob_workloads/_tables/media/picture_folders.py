@@ -13,8 +13,8 @@ import logging
 import os
 import re
 import unicodedata
-from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -25,7 +25,6 @@ from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._tables.media.label_warnings import CONFIRM_CLASSES, Fault
-from fedjob_workloads._tables.media.split_folders import UNLABELLED, doubled_folders, split_families
 from fedjob_workloads._tables.reading.limits import check_limit
 from fedjob_workloads._tables.reading.split_column import Side, is_split_column, side_of
 
@@ -42,6 +41,9 @@ _OTHER_SUFFIXES: Final = frozenset(
 """Files that are clearly not pictures. All others are tried, so that a format we lack is counted."""
 _PREFERRED: Final = ("train", "training", "val", "valid", "validation", "dev", "eval", "test", "testing")
 """The order of choice among folders. Validation precedes test, since a job evaluates again and again."""
+_UNLABELLED: Final = frozenset({"pred", "predict", "prediction", "unlabeled", "unlabelled"})
+_WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
+"""A word of a name such as ``seg_train``, ``SegTrain`` or ``SEG-TRAIN``."""
 _INPUTS: Final = frozenset({"image", "img", "input", "picture", "photo", "scan", "frame", "slice", "raw", "original"})
 _ANNOTATIONS: Final = frozenset(
     {"mask", "label", "annotation", "ann", "annot", "seg", "segmentation", "gt", "truth"}
@@ -101,7 +103,8 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     tops = {parts[0] for parts in path_parts if len(parts) > 1}
     candidates = [top for top in sorted(tops) if value_key(top) not in classes]  # for the folders of a split
     words = {top: top.lower() for top in tops} | _split_words(root, candidates)
-    doubled = doubled_folders(path_parts, [top for top in candidates if side_of(words[top])])
+    with_other_content = {parts[0] for parts in path_parts if len(parts) < 3 or parts[1] != parts[0]}
+    doubled = {top for top in candidates if side_of(words[top])} - with_other_content
     undoubled = [parts[1:] if parts[0] in doubled else parts for parts in path_parts]
     held_out_by_top = _split_tops(undoubled, words, notes, only_held_out=only_held_out)
     depth = 0
@@ -118,7 +121,7 @@ def list_folder(root: Path, *, only_held_out: bool, classes: frozenset[str]) -> 
     subfolders = _subfolders(files, depth)
     if held_out_by_top:
         files = [_with_doubled_folder(file, doubled) for file in files]
-        notes += [f"the folder {top} is not used" for top in candidates if words[top] in UNLABELLED]
+        notes += [f"the folder {top} is not used" for top in candidates if words[top] in _UNLABELLED]
     notes += _left_out(root, kept, files)
     if subfolders:
         notes.append("folders within a class are merged; if they are patients, set data.parameters.groupPattern")
@@ -140,12 +143,27 @@ def _split_words(root: Path, tops: list[str]) -> dict[str, str]:
     """Return the word of each folder such as ``seg_train``; raise `ColumnError` if there are several such splits."""
     if any(side_of(top) is Side.TRAINING for top in tops):
         return {}
-    families = split_families(tops)
+    families = _split_families(tops)
     if len(families) > 1:
         problem = "has several pairs of folders such as a_train and a_test; make one folder train and one folder "
         problem += f"test, with a folder for each class in them; {CONFIRM_CLASSES}"
         raise ColumnError(f"{root}: {problem}", f"its folder {problem}")
     return families[0] if families else {}
+
+
+def _split_families(folders: Iterable[str]) -> list[dict[str, str]]:
+    """Return the sets of folders that differ only in a word for each side of a split, with the word of each folder.
+
+    Published sets of images often have folders such as ``seg_train`` and ``seg_test``, which are no classes.
+    """
+    by_stem: defaultdict[tuple[str, str], dict[str, str]] = defaultdict(dict)
+    for folder in folders:
+        for match in _WORD.finditer(folder):
+            word = match[0].lower()
+            if side_of(word) or word in _UNLABELLED:
+                stem = (folder[: match.start()].lower(), folder[match.end() :].lower())
+                by_stem[stem][folder] = word
+    return [words for words in by_stem.values() if is_split_column("", set(words.values()) - _UNLABELLED)]
 
 
 def _with_doubled_folder(file: ImageFile, doubled: set[str]) -> ImageFile:
@@ -213,7 +231,7 @@ def _annotations(files: list[ImageFile]) -> Iterator[str]:
 
 def _last_word(name: str) -> str:
     """Return ``mask`` for ``train_masks``, and ``label`` for ``labelsTr``."""
-    words = re.findall(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])", name)
+    words = _WORD.findall(name)
     telling = [word.lower() for word in words if not side_of(word) and word not in ("Tr", "Ts", "Class", "Object")]
     return telling[-1].removesuffix("s") if telling else ""
 
@@ -285,7 +303,7 @@ def _check_classes(root: Path, files: list[ImageFile], depth: int, classes: froz
     keys = {value_key(label) for label in {label for _, label in labelled}}
     is_split = is_split_column("", keys)
     if not is_split and depth == 0:  # also look for names such as seg_train and seg_test
-        is_split = bool(split_families(key for key in keys if not side_of(key)))
+        is_split = bool(_split_families(key for key in keys if not side_of(key)))
     if is_split and not keys <= classes:
         problem = "has folders such as train and test without classes in them; give each class a folder there, or "
         problem += f"name a table of files and labels; {CONFIRM_CLASSES}"

@@ -32,7 +32,7 @@ from fedjob_client.data.picture_files import (
 from fedjob_client.errors import ColumnError, DataError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.keys import name_key, value_key
-from fedjob_workloads._tables.media.images import ImagesParameters
+from fedjob_workloads._tables.media.data_sets import ImagesParameters
 from fedjob_workloads._tables.media.label_warnings import Fault
 from fedjob_workloads._tables.media.listing import Listing
 from fedjob_workloads._tables.media.picture_folders import composed, list_folder

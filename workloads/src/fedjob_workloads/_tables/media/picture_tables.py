@@ -13,7 +13,7 @@ from typing import Final
 
 from fedjob_client.data.picture_files import SUFFIXES
 from fedjob_client.errors import ColumnError, SettingsError
-from fedjob_workloads._tables.media.images import ImagesParameters
+from fedjob_workloads._tables.media.data_sets import ImagesParameters
 from fedjob_workloads._tables.media.picture_folders import composed
 from fedjob_workloads._tables.media.records import LABEL_NAMES, Records
 

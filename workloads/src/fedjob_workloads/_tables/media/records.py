@@ -27,7 +27,7 @@ from fedjob_protocol._storage.text import decode_text
 from fedjob_protocol._tables.column_rule import Cell
 from fedjob_protocol._tables.keys import GAPS, name_key, near_names, value_key
 from fedjob_protocol._tables.summary import Kind
-from fedjob_workloads._tables.media.example_parameters import ExampleParameters
+from fedjob_workloads._tables.media.data_sets import ExampleParameters
 from fedjob_workloads._tables.media.json_lines import JsonLines, json_lines, unpacked_start
 from fedjob_workloads._tables.media.label_warnings import Fault
 from fedjob_workloads._tables.reading.codes import two_spellings

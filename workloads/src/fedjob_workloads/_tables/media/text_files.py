@@ -23,6 +23,7 @@ from fedjob_client.errors import ColumnError, DataError, SettingsError
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._tables.media.chat_messages import NoExampleError
+from fedjob_workloads._tables.media.data_sets import TextsParameters
 from fedjob_workloads._tables.media.json_lines import Lines, in_utf8, json_lines, start_of
 from fedjob_workloads._tables.media.label_warnings import Fault
 from fedjob_workloads._tables.media.listing import Listing
@@ -38,7 +39,6 @@ from fedjob_workloads._tables.media.text_forms import (
     usual_form,
     with_companions,
 )
-from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.media.unused_columns import naming_keys, with_unused_columns
 from fedjob_workloads._tables.reading.reader import naming
 from fedjob_workloads._tables.reading.table import Table

@@ -21,8 +21,8 @@ from fedjob_workloads._tables.media.chat_messages import (
     prompt_length,
     prompted_chat,
 )
+from fedjob_workloads._tables.media.data_sets import TextsParameters
 from fedjob_workloads._tables.media.json_lines import JsonLines
-from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.reading.objects import text_of
 
 Example: TypeAlias = str | PromptAnswer | Chat

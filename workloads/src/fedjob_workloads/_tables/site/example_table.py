@@ -34,10 +34,9 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import IMAGES, Design, Outcome
 from fedjob_protocol.config import DataConfig
 from fedjob_workloads._tables.data_set import TableParameters
-from fedjob_workloads._tables.media.images import ImagesParameters
+from fedjob_workloads._tables.media.data_sets import ImagesParameters, TextsParameters
 from fedjob_workloads._tables.media.label_warnings import Fault, class_doubts, contradictions
 from fedjob_workloads._tables.media.listing import Listing
-from fedjob_workloads._tables.media.texts import TextsParameters
 from fedjob_workloads._tables.reading.held_out import check_not_member, held_out_of_each
 from fedjob_workloads._tables.reading.table import Column, Table, gaps
 from fedjob_workloads._tables.site.opening.labels import blank_label
