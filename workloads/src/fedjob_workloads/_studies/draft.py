@@ -27,9 +27,9 @@ from fedjob_workloads._studies.drafting.groups import may_compute_groups
 from fedjob_workloads._studies.schemas.families import family_traits
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import as_in_manifest
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
 from fedjob_workloads._tables.drafting.workload import ColumnUse, TableDraft
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 
 
 class StudyDrafting(TableDraft):

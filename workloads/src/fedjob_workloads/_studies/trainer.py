@@ -38,10 +38,11 @@ from fedjob_workloads._studies.site.source import StudySource
 from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
 from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob, TableSource
-from fedjob_workloads._tables.site.workload import NamedAnalysis, Rehearsal, TableWorkload
+from fedjob_workloads._tables.site.workload import NamedAnalysis, TableWorkload
 
 
 class StudyTrainerPart(TableWorkload):
@@ -108,9 +109,9 @@ class StudyTrainerPart(TableWorkload):
             census = study_result(Progress(study, state), [FlowSection])
         except (AlgorithmError, ClientError) as error:
             errors = (with_names(str(error)),)
-            return Rehearsal(survey.model_copy(update={"errors": errors}), preparation=None)
+            return Rehearsal(survey=survey).with_survey(errors=errors)
         warnings = (*survey.warnings, *map(with_names, all_warnings(census)))[:MAX_NOTES]
-        return Rehearsal(survey.model_copy(update={"warnings": warnings}), preparation, census)
+        return Rehearsal(survey=survey, preparation=preparation, census=census).with_survey(warnings=warnings)
 
     @override
     def trial_round(self, config: ClientConfig, site: SiteTable) -> TrialRound:

@@ -28,9 +28,9 @@ from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.catalogue.offered_values import ColumnBySite, is_textual
 from fedjob_workloads._tables.drafting.declared_columns import declare_inputs, needs_declarations
 from fedjob_workloads._tables.drafting.document import check_privacy, table_document
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.drafting.workload import TableDraft
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.survey.open_label import UNSTATED, are_classes
 from fedjob_workloads._trees.parameters import TREES, TreeParameters
 

@@ -23,8 +23,8 @@ from fedjob_workloads._tables.drafting.declared_columns import surveyed_classes
 from fedjob_workloads._tables.drafting.document import check_privacy, data_and_groups, new_document
 from fedjob_workloads._tables.drafting.proposals import is_overridden
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 
 
 def draft_fine_tuning(request: ExamplesRequest) -> Draft:

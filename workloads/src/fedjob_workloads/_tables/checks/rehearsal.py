@@ -2,15 +2,13 @@
 
 The same functions as in a job run here, without operator or network.
 
-As a program, it reads a `Request` from standard input and prints a `Result`, or exits with one line on standard error.
+As a program, it reads a `Request` from standard input, and prints a `Rehearsal` or one line on standard error.
 """
 
 import sys
 from collections.abc import Mapping
 from contextlib import redirect_stdout
 from typing import Final
-
-from pydantic import Field, SerializeAsAny
 
 from fedjob_client._datasets.shared import SharedData
 from fedjob_client._files.folders import in_copy, trial_folder
@@ -25,14 +23,14 @@ from fedjob_protocol._messages.group_data import copied
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.fit import Fit
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import Question, SiteSummary, TableSurvey
+from fedjob_protocol._tables.summary import Question, SiteSummary
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, State
-from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.proposals import proposed_ignore, proposed_roles
 from fedjob_workloads._tables.newton.strategy import Newton
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 from fedjob_workloads._tables.site.workload import trainer_part_of
@@ -46,20 +44,6 @@ class Request(Message):
     clients: tuple[ClientConfig, ...]
     fits: bool = False
     """Also try Newton's method, without a penalty."""
-
-
-class Result(Message):
-    """Result of a survey without a job."""
-
-    survey: TableSurvey
-    preparation: Preparation | None
-    fit: Fit | None = None
-    census: SerializeAsAny[WorkloadResult] | None = None
-    """A study's counts of its rows, from its first round."""
-    proposals: dict[str, dict[str, str]] = Field(default={})
-    """By client group: the columns that seem to be its ``group`` and its ``split``."""
-    personal: dict[str, str] = Field(default={})
-    """By key: the content of each column that seems to be personal at some site, and that the job does not name."""
 
 
 class _ClientLoader:
@@ -109,7 +93,7 @@ def rehearse(table: Trainer) -> SiteSummary | None:
     return summary
 
 
-def run(request: Request) -> Result:
+def run(request: Request) -> Rehearsal:
     """Survey the clients of a job."""
     groups = [config.group for config in request.clients]
     loader = _ClientLoader()
@@ -140,11 +124,11 @@ def run(request: Request) -> Result:
     return _surveyed(request, trainers).model_copy(update={"proposals": proposals, "personal": personal})
 
 
-def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:
+def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Rehearsal:
     """Run the survey, and then the workload's further check or the requested fit."""
     survey, preparation = survey_here(trainers)
     if preparation is None:
-        return Result(survey=survey, preparation=None, fit=None)
+        return Rehearsal(survey=survey)
 
     def run_first_rounds(algorithm: Algorithm, rounds: int) -> State:
         return run_rounds(algorithm, [*trainers.values()], preparation, rounds=rounds).state
@@ -153,9 +137,9 @@ def _surveyed(request: Request, trainers: Mapping[str, TableTrainer]) -> Result:
     part = next(iter(trainers.values())).workload_part
     rehearsal = part.rehearse(config, list(trainers), survey, preparation, run_first_rounds)
     if rehearsal is not None:
-        return Result(survey=rehearsal.survey, preparation=rehearsal.preparation, census=rehearsal.census)
+        return rehearsal
     fit = fit_here(trainers, preparation, Newton()) if request.fits else None
-    return Result(survey=survey, preparation=preparation, fit=fit)
+    return Rehearsal(survey=survey, preparation=preparation, fit=fit)
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from fedjob_operator._api.resolve import client_privacy
 from fedjob_protocol._federation.offered_values import spellings
 from fedjob_protocol._tables.keys import in_order
 from fedjob_protocol._tables.summary import MIN_CELL, Kind, Outcome, SurveyedSite
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.survey.columns import BySite, by_column, is_left_out, level_rows
 
 DECLARED_NOTE: Final = "privacy.columns lists the columns and values of these files, since no site will tell its own"

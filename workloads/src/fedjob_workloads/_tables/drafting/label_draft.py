@@ -21,9 +21,9 @@ from fedjob_protocol._tables.fit import NEWTON, FitState
 from fedjob_protocol._tables.summary import SiteSummary
 from fedjob_workloads._tables.drafting.document import prediction_document
 from fedjob_workloads._tables.drafting.rehearsal import rehearse, without_privacy
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import Draft, TablesRequest
 from fedjob_workloads._tables.drafting.workload import drafting_of, drafting_of_model
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.survey.columns import level_rows
 
 _NUMBER: Final = re.compile(r"-?[0-9][0-9.]*(e[-+]?[0-9]+)?")

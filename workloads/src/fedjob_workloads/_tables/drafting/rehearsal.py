@@ -18,8 +18,8 @@ from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.drafting import SURVEY
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.workload import drafting_of
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.survey.totals import without_figures
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from fedjob._local.locations import Location
 from fedjob_protocol._tables.summary import TABLE
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -26,8 +26,8 @@ from fedjob_workloads._tables.catalogue.class_checks import class_errors, class_
 from fedjob_workloads._tables.catalogue.column_checks import column_errors, column_warnings, missing_columns
 from fedjob_workloads._tables.drafting.declared_columns import declare_inputs, needs_declarations
 from fedjob_workloads._tables.drafting.document import check_privacy, prediction_document
-from fedjob_workloads._tables.drafting.rehearsal_result import Rehearsal
 from fedjob_workloads._tables.drafting.request import Draft, ExamplesRequest, OfferedExamplesRequest, TablesRequest
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 
 
 class ColumnUse(NamedTuple):

@@ -1,1 +1,1 @@
-"""The figures that several workloads report about tables."""
+"""The figures that several workloads report about tables, and the result of a rehearsal."""

@@ -23,23 +23,13 @@ from fedjob_protocol._registry.workloads import part_of_job
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import TableSurvey
 from fedjob_protocol.algorithms import Algorithm, State
-from fedjob_protocol.algorithms._results import WorkloadResult
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.pooled.submission import Analysis, CohortRows
 from fedjob_workloads._tables.reading.table import Table
+from fedjob_workloads._tables.schemas.rehearsal import Rehearsal
 from fedjob_workloads._tables.site.guard import TableGuard
 from fedjob_workloads._tables.site.site_table import SiteTable
 from fedjob_workloads._tables.site.source import TableJob, TableSource
-
-
-class Rehearsal(NamedTuple):
-    """The outcome of checking a job against all its tables, in `fedjob survey`."""
-
-    survey: TableSurvey
-    preparation: Preparation | None
-    """The encoding of rows; ``None`` if the job would fail."""
-    census: WorkloadResult | None = None
-    """The numbers of rows that the job would use and leave out."""
 
 
 class NamedAnalysis(NamedTuple):

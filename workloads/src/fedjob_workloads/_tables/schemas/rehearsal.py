@@ -20,7 +20,7 @@ class Rehearsal(Answer):
     survey: TableSurvey
     """The summary of each site's columns, with the errors and warnings of their comparison."""
     preparation: Preparation | None = None
-    """The coding of columns and classes that the job would use."""
+    """The coding of columns and classes that the job would use; ``None`` if the job would fail."""
     fit: Fit | None = None
     """The result of Newton's method without a penalty, if it was asked for."""
     census: SerializeAsAny[WorkloadResult] | None = None
