@@ -5,6 +5,6 @@ is an expression with a value in each row, such as ``log(crp)``. A *term* is a v
 `derived` replaces the names of derived columns, and `sites` reads the conditions on the site in a subset.
 Nothing evaluates text as code, and nothing here sees data.
 
-The tree travels to the sites, so this folder belongs to the protocol. It imports only ``_tables`` and ``wire``, and no
-NumPy, since the operator validates formulas. Start with `tree`.
+The tree travels to the sites. This folder imports only the protocol, and no NumPy, since the operator validates
+formulas. Start with `tree`.
 """

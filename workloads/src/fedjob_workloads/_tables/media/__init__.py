@@ -5,5 +5,5 @@ example. To the survey, a listing is a table that has only a label. So images an
 and partitions of tables. File names and texts may identify patients, so only the site's log quotes them. A file's
 *form* maps the roles in a text, such as prompt and answer, to its columns.
 
-This folder may import `reading` and the modules beside it in `_datasets`. Start with `listing`.
+This folder may import `reading` and the client's `_datasets`. Start with `data_sets` and `listing`.
 """

@@ -28,7 +28,7 @@ from fedjob_protocol._tables.keys import near_names
 from fedjob_protocol._tables.summary import MIN_CELL, ColumnSummary, Kind, Outcome, Sign, SiteSummary
 from fedjob_workloads._tables.survey import examples, rules
 from fedjob_workloads._tables.survey import warnings as _warnings
-from fedjob_workloads._tables.survey.columns import level_rows, spread
+from fedjob_workloads._tables.survey.columns import spread
 from fedjob_workloads._tables.survey.events import MISCOUNTED, miscounted
 from fedjob_workloads._tables.survey.rules import CODINGS, PooledColumn, Sample
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
@@ -49,17 +49,7 @@ _ROUNDING: Final = 1e-9
 
 def pooled_columns(total: SiteSummary) -> tuple[PooledColumn, ...]:
     """Return the outcome, then the other columns."""
-    return tuple(_pooled_column(part) for part in (total.outcome, *total.columns))
-
-
-def _pooled_column(part: ColumnSummary) -> PooledColumn:
-    mean, deviation = spread([part])
-    return PooledColumn(
-        counted=part.counted,
-        mean=mean,
-        deviation=deviation,
-        rows=dict(level_rows([part])) if part.kind is Kind.CATEGORY else {},
-    )
+    return tuple(rules.pooled_column([part]) for part in (total.outcome, *total.columns))
 
 
 def _flags_of(part: ColumnSummary) -> tuple[str, ...]:

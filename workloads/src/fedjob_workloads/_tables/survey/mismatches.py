@@ -36,7 +36,7 @@ from fedjob_workloads._tables.survey import open_label, rules
 from fedjob_workloads._tables.survey import warnings as _warnings
 from fedjob_workloads._tables.survey.columns import BySite, by_column, filled_columns, is_left_out, level_rows, spread
 from fedjob_workloads._tables.survey.events import event_problems
-from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS, PooledColumn, Sample
+from fedjob_workloads._tables.survey.rules import CODINGS, ENOUGH_ROWS, Sample
 from fedjob_workloads._tables.survey.warnings import RECODE, leave_out
 
 _WORDS: Final = {Kind.DATE: "dates", Kind.IDENTIFIER: "identifiers", Kind.TEXT: "free text", Kind.EMPTY: "no values"}
@@ -378,16 +378,9 @@ def _column_warnings(sites: Sequence[SurveyedSite], column: BySite) -> Iterator[
             yield f"{rare}: column {name} has values that are rare at every site; together they are one category"
 
 
-def _pooled(column: BySite) -> PooledColumn:
-    parts = column.values()
-    levels = level_rows(parts) if any(part.kind is Kind.CATEGORY for part in parts) else {}
-    mean, deviation = spread(parts)
-    return PooledColumn(counted=sum(part.counted for part in parts), mean=mean, deviation=deviation, rows=dict(levels))
-
-
 def _flags(sites: Sequence[SurveyedSite], column: BySite) -> dict[str, list[str]]:
     """Return the names of the sites by flag."""
-    total = _pooled(column)
+    total = rules.pooled_column(column.values())
     flags: dict[str, list[str]] = {}
     for site in sites:
         for flag in rules.column_flags(site.summary, column[site.name], total):
@@ -454,7 +447,7 @@ def _far_numbers(column: BySite, design: Design) -> Iterator[str]:
         mean, deviation = spread([part])
         if deviation and part.counted >= MIN_CELL:
             samples[site] = Sample(part.counted, mean, deviation)
-    if len(samples) < 2 or rules.has_two_codes(_pooled(column)):
+    if len(samples) < 2 or rules.has_two_codes(rules.pooled_column(column.values())):
         return
     large = {site: sample for site, sample in samples.items() if sample.rows >= ENOUGH_ROWS}
     references = large or samples

@@ -10,7 +10,7 @@ A difference counts if it is both large and beyond chance, so that neither large
 """
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Annotated, Final, NamedTuple
 
 from pydantic import Field
@@ -28,7 +28,7 @@ from fedjob_protocol._tables.summary import (
     Sign,
     SiteSummary,
 )
-from fedjob_workloads._tables.survey.columns import spread
+from fedjob_workloads._tables.survey.columns import level_rows, spread
 
 FAR_MEAN: Final = 2.0
 """Distance of a site's mean from the others', in the smaller of the two standard deviations."""
@@ -68,6 +68,13 @@ class Sample(NamedTuple):
     rows: int
     mean: float
     deviation: float
+
+
+def pooled_column(parts: Collection[ColumnSummary]) -> PooledColumn:
+    """Return the figures of a column over some sites."""
+    levels = level_rows(parts) if any(part.kind is Kind.CATEGORY for part in parts) else {}
+    mean, deviation = spread(parts)
+    return PooledColumn(counted=sum(part.counted for part in parts), mean=mean, deviation=deviation, rows=dict(levels))
 
 
 def has_many_gaps(missing: int, rows: int) -> bool:
