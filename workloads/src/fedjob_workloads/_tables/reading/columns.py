@@ -28,7 +28,7 @@ from fedjob_workloads._tables.reading.dates import read_days
 from fedjob_workloads._tables.reading.grid import _UNCALCULATED, Arrow, Grid, as_numpy, distinct, is_text
 from fedjob_workloads._tables.reading.kinds import _fewest_patients, kind_by_form, kind_by_variety, kind_of_numbers
 from fedjob_workloads._tables.reading.numerals import Numerals, are_numerals
-from fedjob_workloads._tables.reading.options import TAGGED_GAPS, FileFormat
+from fedjob_workloads._tables.reading.options import TAGGED_GAPS, FileFormat, missing_ids
 from fedjob_workloads._tables.reading.table import Column
 
 _MAX_SPELLINGS: Final = 10 * MAX_LEVELS
@@ -89,7 +89,7 @@ class Columns:
         """Return a number for each row, the same for equal cells, and -1 for a gap."""
         self._check_formulas(place)
         cells = self._grid.columns[place]
-        gaps = self._settings.missing_ids()
+        gaps = missing_ids(self._settings)
         if self._declared_gaps is None and (codes := _ascending_groups(cells)) is not None:
             return codes
         texts = pc.utf8_trim_whitespace(cells) if is_text(cells) else cells.cast(pa.string())

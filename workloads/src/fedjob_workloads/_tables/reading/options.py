@@ -63,11 +63,6 @@ class FileFormat(BasicFormat):
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
 
-    def missing_ids(self) -> frozenset[str]:
-        """Return the keys of the cells that stand for a missing value in a column of ids."""
-        declared = self.missing_values
-        return frozenset(["", *(GAPS | TAGGED_GAPS if declared is None else map(value_key, declared))])
-
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""
         return next((rule for name, rule in self.recode.items() if name_key(name) == key), ColumnRule())
@@ -75,6 +70,12 @@ class FileFormat(BasicFormat):
     def valid_keys(self, key: str) -> frozenset[str]:
         """Return the keys of the values that are declared true in a column."""
         return frozenset(map(value_key, self.rule_of(key).valid))
+
+
+def missing_ids(form: FileFormat) -> frozenset[str]:
+    """Return the keys of the cells that stand for a missing value in a column of ids."""
+    declared = form.missing_values
+    return frozenset(["", *(GAPS | TAGGED_GAPS if declared is None else map(value_key, declared))])
 
 
 def format_among(parameters: Mapping[str, Any]) -> FileFormat:

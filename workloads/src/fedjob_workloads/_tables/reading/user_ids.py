@@ -15,7 +15,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_client.errors import DataError
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._tables.reading.grid import Grid, distinct
-from fedjob_workloads._tables.reading.options import FileFormat
+from fedjob_workloads._tables.reading.options import FileFormat, missing_ids
 
 _WHOLE: Final = re.compile(r"^(-?\d+)\.0$")
 """An id such as 7.0, which is the id 7."""
@@ -29,7 +29,7 @@ def user_keys(grid: Grid, place: int, form: FileFormat) -> Array:
     """
     texts, codes = distinct(grid.columns[place])  # row i has texts[codes[i]]
     ids = [_WHOLE.sub(r"\1", normalize("NFC", text or "").strip()) for text in texts.to_pylist()]
-    missing_keys = form.missing_ids()
+    missing_keys = missing_ids(form)
     lacks_id = np.array([value_key(text) in missing_keys for text in ids], bool)[codes]
     if lacks_id.any():
         raise DataError(
