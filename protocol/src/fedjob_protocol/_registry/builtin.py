@@ -5,14 +5,13 @@ Made by `make generate` from the classes and functions marked with `fedjob_proto
 
 from collections.abc import Mapping
 from pkgutil import resolve_name
-from string import ascii_lowercase
 from typing import Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import Field, Strict, StrictBool, field_validator
 
 from fedjob_protocol._registry.parameter_classes import ParameterClasses
 from fedjob_protocol._tables.column_rule import Cell, Cells, ColumnRule, Spelt
-from fedjob_protocol._tables.keys import GAPS, name_key, value_key
+from fedjob_protocol._tables.keys import name_key, value_key
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.declaration import (
@@ -264,10 +263,6 @@ class CsvParameters(BasicFormat):
     """Height, width and channels, if each line is an image."""
 
 
-TAGGED_GAPS: Final = frozenset(f".{letter}" for letter in f"{ascii_lowercase}_")
-"""The missing values ``.a`` to ``.z`` and ``._`` of Stata and SAS."""
-
-
 class FileFormat(BasicFormat):
     """All overrides of the reader's guesses."""
 
@@ -281,11 +276,6 @@ class FileFormat(BasicFormat):
     """All cells that mean a missing value, besides empty ones. The default has ``NA``, ``?``, ``.`` and the like."""
     recode: dict[Spelt, ColumnRule] = Field(default={}, max_length=2000)
     """A rule for reading each column, by the name that the job uses."""
-
-    def missing_ids(self) -> frozenset[str]:
-        """Return the keys of the cells that stand for a missing value in a column of ids."""
-        declared = self.missing_values
-        return frozenset(["", *(GAPS | TAGGED_GAPS if declared is None else map(value_key, declared))])
 
     def rule_of(self, key: str) -> ColumnRule:
         """Return the rule for the column with a key."""
