@@ -137,7 +137,7 @@ def test_the_history_compares_a_cohort_with_jobs_on_its_source(tmp_path, order):
     one_exchanged[0] = clinic.frame.age.argmin()
     uses = [(source.whole, [RowSet(ANALYSED, one_exchanged)]), (cohort, [RowSet(ANALYSED, np.arange(cohort.rows))])]
     first, second = uses[::order]
-    history = RowHistory(folder=clinic.state, job="job", terms=source.offer, limits=Disclosure())
+    history = RowHistory(folder=clinic.state, job="job", offer=source.offer, limits=Disclosure())
     history.use(*first)
     with pytest.raises(RefusedError, match="allowSimilarRows"):
         history.use(*second)
