@@ -5,7 +5,6 @@ import json
 import pytest
 
 from fedjob import FedjobWarning, Job, ProgramError
-from fedjob._engine import hosting
 from fedjob._local.machine import Machine
 from fedjob_client._checks.trial import SET_ORDER
 from tests.support.runs import fedjob, manifest, write_manifest
@@ -145,7 +144,7 @@ def test_a_leak_is_a_warning_if_each_client_has_a_process(tmp_path):
 
 
 def test_a_leak_is_an_error_if_a_run_would_pack_the_clients(tmp_path, monkeypatch):
-    monkeypatch.setattr(hosting, "this_machine", lambda: Machine(cores=2, memory_bytes=10**9))
+    monkeypatch.setattr("fedjob._engine.trial.this_machine", lambda: Machine(cores=2, memory_bytes=10**9))
     with pytest.raises(ProgramError, match=r"shares state.*a run on this machine would choose 50"):
         Job.from_yaml(write_job(tmp_path, "Scaling", replicas=100)).try_client()
 

@@ -20,6 +20,7 @@ from fedjob._api.display import bullets, folded, heading
 from fedjob._api.records import Records
 from fedjob._api.run import Run, launch, start_of
 from fedjob._api.trainers import locate, locate_strategy
+from fedjob._engine.trial import run_trial
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.checkout import checked_out, git_of
 from fedjob._local.code import Code
@@ -29,7 +30,6 @@ from fedjob._manifest.checks import home_of, own_modules, runnable
 from fedjob._manifest.fields import merged
 from fedjob._manifest.overrides import apply_overrides
 from fedjob._manifest.reading import check_document, job_document, read_document
-from fedjob._manifest.trial import run_trial
 from fedjob._manifest.workload import drafting_of
 from fedjob._manifest.writing import manifest_text
 from fedjob._observer import warn
@@ -368,11 +368,9 @@ class Job:
 
     def try_client(self, client: int = 0) -> dict[str, Any]:
         """Train one client for one epoch on a few examples, as `fedjob try` does, and return the results."""
-        from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine
-
         job, code, folder = runnable(self._job, self._code, self.folder)
         with code.import_path() as path:
-            return run_trial(job, client, folder, path, hosting_here(job, path, folder))
+            return run_trial(job, client, folder, path)
 
     def survey(self) -> Records[TableSurvey]:
         """Compare the tables of the sites, and return a record for each column.

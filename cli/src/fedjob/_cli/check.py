@@ -7,19 +7,21 @@ cluster or the sites, is listed as *not checked*. The first step that fails ends
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fedjob._cli.output import answer, say, wants_json
+from fedjob._cli.trial import load_for_trial
+from fedjob._cluster.client import Cluster
+from fedjob._engine.trial import check_index, run_trial, trial_settings
 from fedjob._errors import DataError, FedjobError, ManifestError, ProgramError
 from fedjob._local.checkout import checked_out, working_folder
 from fedjob._local.code import Code
 from fedjob._local.data_paths import claimed_sections
 from fedjob._local.processes import module_command
 from fedjob._manifest import coverage
-from fedjob._manifest.checks import home_of
-from fedjob._manifest.reading import load_manifest, with_layout
+from fedjob._manifest.checks import home_of, runnable
+from fedjob._manifest.reading import with_layout
 from fedjob._manifest.traits import probed
-from fedjob._manifest.trial import check_index, run_trial, trial_settings
 from fedjob._manifest.validation import TRIAL
 from fedjob._results.review import UNCHECKED_CATALOGUE, review
 from fedjob._tables import table_commands
@@ -28,11 +30,8 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_group, indexed_title
 from fedjob_protocol._tables.preparation import Preparation
 
-if TYPE_CHECKING:
-    from fedjob._cluster.client import Cluster
 
-
-def check(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None", index: int | None) -> None:
+def check(file: Path, overrides: tuple[str, ...], cluster: Cluster | None, index: int | None) -> None:
     """Check a manifest or a Flower app, and print the findings.
 
     Args:
@@ -47,7 +46,10 @@ def check(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None", ind
     result: dict[str, Any] = {"passed": [], "notChecked": [], "problems": []}
     try:
         home = home_of(file)
-        job, code = checked_out(_load(file, overrides), Code(home), home)
+        job = load_for_trial(file, overrides)
+        if file.is_dir():  # a Flower app is meant for this machine
+            job, _, _ = runnable(job, Code(home), home)
+        job, code = checked_out(job, Code(home), home)
         _Check(file, code, working_folder(job, code, home), cluster, result).run(job, index)
     except FedjobError as error:
         problems = error.problems if isinstance(error, ManifestError) else []
@@ -57,16 +59,6 @@ def check(file: Path, overrides: tuple[str, ...], cluster: "Cluster | None", ind
     answer(result, *omissions, f"checks passed: {', '.join(result['passed'])}")
 
 
-def _load(file: Path, overrides: tuple[str, ...]) -> FederatedJob:
-    if not file.is_dir():
-        return load_manifest(file, overrides)
-    from fedjob._cli.run import load_for_here  # noqa: PLC0415 - only for a Flower app
-
-    # Nothing is aggregated, so the strategy does not matter.
-    job, _, _ = load_for_here(file, overrides, substitute=True)
-    return job
-
-
 @dataclass(frozen=True, slots=True)
 class _Check:
     """The steps of one check. Each prints its findings, and adds them to the result."""
@@ -74,7 +66,7 @@ class _Check:
     file: Path
     code: Code
     home: Path
-    cluster: "Cluster | None"
+    cluster: Cluster | None
     result: dict[str, Any]
 
     def run(self, written: FederatedJob, index: int | None) -> None:
@@ -136,16 +128,13 @@ class _Check:
         return compared.preparation
 
     def _training(self, job: FederatedJob, index: int, preparation: Preparation | None) -> None:
-        from fedjob._engine.hosting import hosting_here  # noqa: PLC0415 - imports much of the engine
-
         name = indexed_title(job, index)
         say(f"trying {name}")
         import_path = str(self.home)
-        hosting = hosting_here(job, import_path, self.home)
         if wants_json():
-            self.result["training"] = run_trial(job, index, self.home, import_path, hosting, preparation=preparation)
+            self.result["training"] = run_trial(job, index, self.home, import_path, preparation)
         else:
-            arguments, environment = trial_settings(job, index, import_path, hosting, preparation)
+            arguments, environment = trial_settings(job, index, self.home, import_path, preparation)
             command = module_command(TRIAL, "text", *arguments)
             # The child shares the terminal, so that breakpoint() works.
             if code := subprocess.call(command, cwd=self.home, env=environment):  # noqa: S603 - our own program

@@ -25,13 +25,11 @@ from fedjob._engine.plan import Plan
 from fedjob._engine.runner import Runner
 from fedjob._engine.security import Security
 from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError, file_errors
-from fedjob._flower.overrides import clients_in
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
 from fedjob._local.folder import RUNS, RunFolder
-from fedjob._manifest.checks import home_of, runnable
-from fedjob._manifest.flower import app_document
-from fedjob._manifest.reading import check_document, load_manifest
+from fedjob._manifest.checks import home_of
+from fedjob._manifest.reading import load_manifest
 from fedjob._observer import observed_by
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
@@ -141,8 +139,11 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
             output=sys.stdout,
         )
         return start_app(app, plan, forks)
-    job = options.stored or _load(file, options.overrides, options.run_config, substitute=options.substitute)
-    return start_job(job, plan, forks)
+    if options.substitute:
+        raise UsageError(f"{file} is a manifest; --replace-aggregation is for Flower apps")
+    if options.run_config:
+        raise UsageError(f"{file} is a manifest; use --set, as --run-config is for Flower apps")
+    return start_job(options.stored or load_manifest(file, options.overrides), plan, forks)
 
 
 class _RunTerminal(Terminal):
@@ -180,37 +181,6 @@ class _RunTerminal(Terminal):
         if job.status.rounds.committed > 0 and (continuation := folder.continuation()):
             say(f"continue after round {job.status.rounds.committed} with: {continuation}")
         answer(job)
-
-
-def load_for_here(
-    file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...] = (), *, substitute: bool = False
-) -> tuple[FederatedJob, Code, Path]:
-    """Return a job that can run on this machine, with its code and its working folder.
-
-    Args:
-        file: A manifest, or the folder of a Flower app.
-        overrides: Overrides of fields of the manifest.
-        run_config: Overrides of settings of the Flower app.
-        substitute: Use fedjob's most similar strategy, leaving out what a manifest cannot do of the Flower app's own.
-
-    Raises:
-        ManifestError: If the job cannot run here, with all problems.
-        FedjobError: If the Flower app cannot be read.
-    """
-    home = home_of(file)
-    return runnable(_load(file, overrides, run_config, substitute=substitute), Code(home), home)
-
-
-def _load(file: Path, overrides: tuple[str, ...], run_config: tuple[str, ...], *, substitute: bool) -> FederatedJob:
-    if file.is_dir():
-        job = check_document(app_document(file, run_config, clients_in(overrides), substitute=substitute), overrides)
-    elif substitute:
-        raise UsageError(f"{file} is a manifest; --replace-aggregation is for Flower apps")
-    elif run_config:
-        raise UsageError(f"{file} is a manifest; use --set, as --run-config is for Flower apps")
-    else:
-        job = load_manifest(file, overrides)
-    return job
 
 
 def _command(options: RunOptions, *arguments: str) -> str:

@@ -3,13 +3,14 @@
 from collections.abc import Iterable, Iterator
 
 from fedjob._manifest.checks import problems_here
-from fedjob._manifest.trial import data_at_sites
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import group_size, is_surveyed, num_clients, traits
+from fedjob_operator._api.resolve import built_in_model, federation_group, group_size, is_surveyed, num_clients, traits
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._validation.rules import local_notes
-from fedjob_protocol._registry.builtin import STRATEGIES
+from fedjob_protocol._messages.group_data import effective_data
+from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
+from fedjob_protocol._tables.summary import IMAGES, TABLE, TEXTS
 
 
 def is_for_cluster(job: FederatedJob) -> bool:
@@ -38,6 +39,21 @@ def uncompared(job: FederatedJob) -> Iterator[str]:
         yield "the data at the sites; each site can check its own with `fedjob-client check MANIFEST`"
     elif num_clients(job.spec) > 1:
         yield "the data of the other clients; --client N tries another one"
+
+
+def data_at_sites(job: FederatedJob) -> str | None:
+    """Return a message if a job names a data set that only the sites of its federation have."""
+    group = federation_group(job.spec)
+    if group is None:
+        return None
+    data = effective_data(job.spec.data, group.data)
+    is_built_in = data.name is None or data.name in DATA_SETS
+    lacks_path = data.name in (IMAGES, TEXTS) and not data.path
+    if is_built_in and not lacks_path:
+        return None
+    kind = built_in_model(job.spec).data_set or TABLE
+    remedy = f"to try a file of your own, set spec.data.name={kind} and spec.data.path=FILE"
+    return f"only the sites have the data {data.name!r}; {remedy}"
 
 
 def needs_trial(job: FederatedJob) -> bool:

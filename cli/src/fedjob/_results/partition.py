@@ -15,8 +15,8 @@ import numpy as np
 from fedjob._errors import EXIT_USAGE, DataError, ManifestError, UsageError, file_errors
 from fedjob._local.data_paths import unmounted_claims
 from fedjob._local.processes import ask_module
+from fedjob._manifest.coverage import data_at_sites
 from fedjob._manifest.reading import with_layout
-from fedjob._manifest.trial import data_at_sites
 from fedjob_operator._api.resolve import federation_group
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.v1alpha1 import FederatedJob

@@ -1,6 +1,7 @@
 """The coordinator's commands, as far as they need no hub."""
 
 import json
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -10,13 +11,13 @@ from fedjob import UsageError
 from fedjob.__main__ import cli
 from fedjob._cli import federation
 from fedjob._engine.submitted import SubmittedJobs, Ticket
+from fedjob._engine.trial import trial_settings
 from fedjob._federation import hub_process
 from fedjob._federation.checks import CatalogueComparison
 from fedjob._federation.folder import PARENT_VARIABLE, FederationFolder, find_folder
 from fedjob._federation.hub import Hub
 from fedjob._federation.invitations import write_invitations
 from fedjob._federation.overview import changes, site_rows
-from fedjob._manifest.trial import Hosting, trial_settings
 from fedjob._page.federation import page_of
 from fedjob._results.progress import notices
 from fedjob_operator._api.status import FederatedJobStatus
@@ -71,7 +72,7 @@ def test_a_wrong_command_is_refused_and_leaves_nothing(tmp_path, monkeypatch, co
 
 def test_a_trial_says_that_the_data_are_at_the_sites():
     with pytest.raises(UsageError, match="only the sites have the data 'patients'"):
-        trial_settings(federated().having(data={"name": "patients"}).build(), 0, "", Hosting(libraries=(), chosen={}))
+        trial_settings(federated().having(data={"name": "patients"}).build(), 0, Path(), "")
 
 
 def test_texts_of_sites_stay_text(monkeypatch):

@@ -1,24 +1,32 @@
 """Import and call the trainers of a job in a child process, without running the job.
 
-``fedjob try`` runs a trial: one client trains for one epoch on a few examples. A trial can include a *leak check*,
+``fedjob try`` runs a *trial*: one client trains for one epoch on a few examples. A trial can include a *leak check*,
 which trains two clients in both orders, to find state that would pass between the clients of a host.
 """
 
 import json
 import os
 import subprocess
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from fedjob._engine.packing import choose_here
+from fedjob._engine.preloading import libraries_of
 from fedjob._errors import ProgramError, UsageError
+from fedjob._local.machine import this_machine
 from fedjob._local.processes import module_command
-from fedjob._manifest.grouping import host_to_measure
+from fedjob._manifest.coverage import data_at_sites
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.validation import TRIAL
 from fedjob._observer import option, warn
-from fedjob_operator._api.resolve import built_in_model, evaluation_modes, federation_group, group_size
+from fedjob_operator._api.resolve import (
+    clients_per_round,
+    evaluation_modes,
+    federation_group,
+    group_size,
+    num_clients,
+)
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
@@ -26,9 +34,8 @@ from fedjob_operator._core.diagnostics.scripts import must_train
 from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod, indexed_title
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
-from fedjob_protocol._messages.group_data import effective_data
+from fedjob_operator._validation.vectorize import obstacle
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
-from fedjob_protocol._registry.builtin import DATA_SETS
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.gpu_pool import trial_variables
@@ -36,26 +43,17 @@ from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.system import UTF8_STREAMS
 from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import IMAGES, SURVEYED, TABLE, TEXTS
+from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
 from fedjob_protocol.training import TrainingConfig
 
 MAX_LIMITED_CLIENTS: Final = 32
 """The most clients for which a trial samples the examples. With more, a sample would leave some parts empty."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Hosting:
-    """The libraries and hosts with which a run on this machine would start the clients of a job."""
-
-    libraries: Sequence[str]
-    """Large libraries of its trainers."""
-    chosen: Mapping[str, int]
-    """The ``clientsPerPod`` that the run would choose, by the name of each group that sets none and needs hosts."""
+MAX_MEASURED_CLIENTS: Final = 32
 
 
 def trial_settings(
-    job: FederatedJob, index: int, import_path: str, hosting: Hosting, preparation: Preparation | None = None
+    job: FederatedJob, index: int, home: Path, import_path: str, preparation: Preparation | None = None
 ) -> tuple[list[str], dict[str, str]]:
     """Return the last arguments and the environment of the trial's process.
 
@@ -68,6 +66,9 @@ def trial_settings(
         if group.trainer is None:
             raise UsageError(problem)
         warn(f"warning: {problem}")  # a custom trainer may not need those data
+    has_custom_trainer = any(group.trainer for group in job.spec.client_groups)
+    # Without a home, no client's memory is measured, which saves seconds.
+    chosen, _ = choose_here(job, this_machine(), import_path, home if has_custom_trainer else None)
     config = _sampled_client(job, index, import_path).model_dump_json(by_alias=True, exclude_none=True)
     clients_evaluate = EvaluationMode.CLIENTS in evaluation_modes(job.spec)
     options = TrialOptions(
@@ -77,8 +78,8 @@ def trial_settings(
         evaluator=_evaluator(job, import_path),
         must_train=must_train(job.spec),
         neighbour=_neighbour(job, index, import_path),
-        leaks=_leak_check(job, index, import_path, hosting),
-        host=host_to_measure(job, index, import_path, hosting.chosen),
+        leaks=_leak_check(job, index, import_path, chosen),
+        host=_host_to_measure(job, index, import_path, chosen),
         preparation=preparation,
     )
     environment = {
@@ -99,21 +100,6 @@ def check_index(job: FederatedJob, index: int) -> None:
     indices = client_indices(job.status.layout)
     if index not in indices:
         raise UsageError(f"{option('--client')} {index}: the job has the clients 0 to {len(indices) - 1}")
-
-
-def data_at_sites(job: FederatedJob) -> str | None:
-    """Return a message if a job names a data set that only the sites of its federation have."""
-    group = federation_group(job.spec)
-    if group is None:
-        return None
-    data = effective_data(job.spec.data, group.data)
-    is_built_in = data.name is None or data.name in DATA_SETS
-    lacks_path = data.name in (IMAGES, TEXTS) and not data.path
-    if is_built_in and not lacks_path:
-        return None
-    kind = built_in_model(job.spec).data_set or TABLE
-    remedy = f"to try a file of your own, set spec.data.name={kind} and spec.data.path=FILE"
-    return f"only the sites have the data {data.name!r}; {remedy}"
 
 
 def _short_training(job: FederatedJob, index: int) -> TrainingConfig:
@@ -177,7 +163,7 @@ def _neighbour(job: FederatedJob, index: int, import_path: str) -> ClientConfig 
     return None
 
 
-def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hosting) -> LeakCheck | None:
+def _leak_check(job: FederatedJob, index: int, import_path: str, chosen: Mapping[str, int]) -> LeakCheck | None:
     """Pair a client with a neighbour, if they have their own trainer and could share a process."""
     group = client_group(job, index)
     if group.trainer is None or is_script(group.trainer) or group.external is not None or group_size(group) < 2:
@@ -187,31 +173,50 @@ def _leak_check(job: FederatedJob, index: int, import_path: str, hosting: Hostin
     packing = None  # why the group's clients would share a process, for the message about a leak
     if clients_per_pod(group) > 1:
         packing = f"group {group.name} has {clients_per_pod(group)}"
-    elif group.name in hosting.chosen:
-        packing = f"a run on this machine would choose {hosting.chosen[group.name]}, to fit into its memory"
+    elif group.name in chosen:
+        packing = f"a run on this machine would choose {chosen[group.name]}, to fit into its memory"
     return LeakCheck(
         host=_sampled_client(job, first, import_path).model_copy(update={"hosts": 2}),
         trainings=(_short_training(job, first), _short_training(job, first + 1)),
-        libraries=tuple(hosting.libraries),
+        libraries=tuple(libraries_of(job, import_path)),
         packing=packing,
     )
 
 
+def _host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Mapping[str, int]) -> ClientConfig | None:
+    """Return a host of a client's group, to measure whether ``training.vectorize`` would save time.
+
+    With that setting, a host's selected clients train together, so this one has as many as a host has in an average
+    round. The result is ``None`` if no two clients would train together.
+    ``chosen`` has the ``clientsPerPod`` that a run on this machine would choose for groups that set none.
+    """
+    spec = job.spec
+    group = client_group(job, index)
+    # An obstacle is a reason why the job cannot have the setting.
+    if group.external is not None or group.trainer or obstacle(spec):
+        return None
+    clients_per_host = chosen.get(group.name, clients_per_pod(group))
+    hosted = min(clients_per_host, group_size(group))
+    in_average_round = round(hosted * clients_per_round(spec) / num_clients(spec))
+    selected = min(in_average_round, MAX_MEASURED_CLIENTS)
+    if selected < 2:
+        return None
+    first_client = next(entry.first for entry in job.status.layout if entry.group == group.name)
+    config = client_config(job, role=PodRole.CLIENT, index=first_client, trainer_path=import_path)
+    training = training_config(job, round_number=1, index=first_client)
+    # The field "hosts" is the number of clients that the process hosts.
+    return config.model_copy(update={"hosts": selected, "training": training, "baseline": None})
+
+
 def run_trial(
-    job: FederatedJob,
-    index: int,
-    home: Path,
-    import_path: str,
-    hosting: Hosting,
-    *,
-    preparation: Preparation | None = None,
+    job: FederatedJob, index: int, home: Path, import_path: str, preparation: Preparation | None = None
 ) -> dict[str, Any]:
     """Return the figures of a trial.
 
     Raises:
         ProgramError: If the trainer fails, with its traceback; or if it leaks state in a job with hosts.
     """
-    arguments, environment = trial_settings(job, index, import_path, hosting, preparation)
+    arguments, environment = trial_settings(job, index, home, import_path, preparation)
     process = subprocess.run(  # noqa: S603 - our own program
         module_command(TRIAL, "json", *arguments),
         cwd=home,
