@@ -15,8 +15,7 @@ from fedjob._engine.security import Security, parse_address
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._local.folder import RUNS
-from fedjob._local.locations import local_path as local_path  # noqa: PLC0414 - exported
-from fedjob._local.locations import location as location  # noqa: PLC0414 - exported
+from fedjob._local.locations import absolute
 
 StrPath: TypeAlias = str | os.PathLike[str]
 OnRound: TypeAlias = Callable[[dict[str, Any]], object]
@@ -88,11 +87,6 @@ def cluster_of(arguments: ClusterArguments) -> Cluster:
     return Cluster(
         namespace=arguments.get("namespace"), context=arguments.get("context"), kubeconfig=str(file) if file else None
     )
-
-
-def absolute(path: StrPath | None) -> Path | None:
-    """Return a path that does not depend on the working folder."""
-    return None if path is None else local_path(path).absolute()
 
 
 def _check_names(names: Iterable[str], known: frozenset[str]) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from fedjob._engine.fork_pool import borrowed_fork_server
+from fedjob._local.locations import absolute
 
 if TYPE_CHECKING:
     from fedjob._api.report import Report
@@ -46,7 +47,6 @@ def fit(  # noqa: PLR0913 - those of `Job.from_tables`
         JobFailedError: If the job fails later. With `dir`, the error has the run.
     """
     with borrowed_fork_server() as forks:
-        from fedjob._api.arguments import absolute  # noqa: PLC0415
         from fedjob._api.report import Report  # noqa: PLC0415
         from fedjob._tables import FitCall, table_commands  # noqa: PLC0415
 

@@ -7,12 +7,13 @@ from typing import Unpack
 
 from typing_extensions import override
 
-from fedjob._api.arguments import OnRound, RunArguments, StrPath, local_path, plan_of
+from fedjob._api.arguments import OnRound, RunArguments, StrPath, plan_of
 from fedjob._api.job import Job
 from fedjob._api.run import Run, launch
 from fedjob._engine.execution import caution
 from fedjob._flower.app import AppOptions, start_app
 from fedjob._local.code import Code
+from fedjob._local.locations import local_path
 from fedjob._manifest.flower import check_app, left_out
 
 

@@ -4,14 +4,14 @@ import os
 from pathlib import Path
 from typing import Unpack
 
-from fedjob._api.arguments import ClusterArguments, StrPath, absolute, cluster_of
+from fedjob._api.arguments import ClusterArguments, StrPath, cluster_of
 from fedjob._api.records import Records
 from fedjob._api.run import Run
 from fedjob._cluster.doctor import check_cluster
 from fedjob._errors import UsageError
 from fedjob._local import downloads
 from fedjob._local.folder import RunFolder, all_runs
-from fedjob._local.locations import local_path
+from fedjob._local.locations import absolute, local_path
 from fedjob._results.source import results_of, source_of
 from fedjob_operator._adapters.kube.documents import JOBS
 

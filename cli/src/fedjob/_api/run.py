@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, Unpack
 
 from typing_extensions import override
 
-from fedjob._api.arguments import OnRound, RunArguments, StrPath, absolute, plan_of
+from fedjob._api.arguments import OnRound, RunArguments, StrPath, plan_of
 from fedjob._api.display import running_cell
 from fedjob._api.model import Model
 from fedjob._api.predictions import column_records, input_file, input_index, prediction_rows
@@ -31,7 +31,7 @@ from fedjob._flower.stages import stage_of
 from fedjob._local.checkout import git_of
 from fedjob._local.code import Code
 from fedjob._local.folder import MANIFEST_FOLDER_ANNOTATION, RunFolder
-from fedjob._local.locations import local_path, location
+from fedjob._local.locations import absolute, local_path, location
 from fedjob._local.logs import LogLine, ProgramFilter, run_logs
 from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import check_document

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fedjob._cli.cluster import submit
 from fedjob._cli.output import answer
-from fedjob._cli.run_record import RunRecord, digest_of
+from fedjob._cli.run_options import RunOptions
 from fedjob._cli.watch import watch
 from fedjob._cluster.client import Cluster
 from fedjob._cluster.submission import SubmitOptions
@@ -45,9 +45,7 @@ def submit_to(
         answer(checked_job, f"{job.metadata.name} can be submitted to {name} (dry run)")
         return 0
     run = hand_over(job, plan, lambda folder: shlex.join(["fedjob", "resume", str(folder)]))
-    RunRecord(file=file.resolve(), file_digest=digest_of(file), runs=plan.runs.absolute(), overrides=overrides).save(
-        run
-    )
+    RunOptions(file=file, overrides=overrides).record().save(run)
     answer(
         run.load().model_dump(mode="json", by_alias=True, exclude_none=True) | {"folder": run.path},
         f"{job.metadata.name}: {run.path}",

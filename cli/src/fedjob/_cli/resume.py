@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from fedjob._cli.output import answer
-from fedjob._cli.run import RunOptions, run
-from fedjob._cli.run_record import RunRecord, digest_of, manual_resume
+from fedjob._cli.run import run
+from fedjob._cli.run_options import RunOptions, digest_of, manual_resume
 from fedjob._errors import UsageError
 from fedjob._local.folder import RunFolder
 from fedjob._manifest.reading import check_document
@@ -37,7 +37,7 @@ def resume_run(folder: RunFolder, overrides: tuple[str, ...], forks: ForkServer)
         if digest_of(record.file) not in (record.file_digest, None):
             observer().notify(f"note: {record.file} has changed, but the run keeps its settings; --set changes them")
     record = record.model_copy(update={"overrides": (*record.overrides, *overrides)})
-    return run(RunOptions(**dict(record), folder=folder.path, resume=True, opens_page=False, stored=stored), forks)
+    return run(record, forks, folder=folder.path, resume=True, stored=stored)
 
 
 def _is_done(job: FederatedJob) -> bool:
@@ -47,8 +47,8 @@ def _is_done(job: FederatedJob) -> bool:
     return job.status.phase is Phase.COMPLETE and not is_unpublished and not has_flower_app(job.spec)
 
 
-def _record_of(folder: RunFolder, job: FederatedJob) -> RunRecord:
-    record = RunRecord.load(folder)
+def _record_of(folder: RunFolder, job: FederatedJob) -> RunOptions:
+    record = RunOptions.load(folder)
     if record is None:  # Python, a server or an earlier version has started the run
         command = folder.continuation()
         is_usable = command and " resume " not in command

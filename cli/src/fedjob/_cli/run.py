@@ -9,25 +9,23 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from typing_extensions import override
 
 from fedjob._cli.output import EXIT_INTERRUPTED, answer, say
 from fedjob._cli.progress import Display
-from fedjob._cli.run_record import RunRecord, digest_of
+from fedjob._cli.run_options import RunOptions
 from fedjob._cli.signals import interrupt_on_signals
 from fedjob._cli.summary import program_name, summary
 from fedjob._cli.terminal import Terminal
 from fedjob._engine.execution import start_job
 from fedjob._engine.plan import Plan
 from fedjob._engine.runner import Runner
-from fedjob._engine.security import Security
 from fedjob._errors import EXIT_FAILED, JobStoppedError, UsageError, file_errors
 from fedjob._flower.stages import stage_of
 from fedjob._local.code import Code
-from fedjob._local.folder import RUNS, RunFolder
+from fedjob._local.folder import RunFolder
 from fedjob._manifest.checks import home_of
 from fedjob._manifest.reading import load_manifest
 from fedjob._observer import observed_by
@@ -38,65 +36,36 @@ from fedjob_protocol._runtime.forkserver import ForkServer
 from fedjob_protocol._runtime.process import host_and_port
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RunOptions:
-    """Options of ``fedjob run``."""
+def run(
+    options: RunOptions,
+    forks: ForkServer,
+    *,
+    folder: Path | None,
+    resume: bool,
+    opens_page: bool = False,
+    stored: FederatedJob | None = None,
+) -> int:
+    """Run a job with programs that `forks` starts; return the exit code: 0 Complete, 1 Failed, 130 interrupted.
 
-    file: Path
-    """A manifest, or the folder of a Flower app."""
-    overrides: tuple[str, ...]
-    folder: Path | None
-    resume: bool
-    events: Path | None
-    """Parent folder of TensorBoard event files."""
-    mlflow: str | None
-    """MLflow tracking server."""
-    listen: tuple[str, int] | None
-    """Address of the aggregator; ``None`` means a free port of 127.0.0.1."""
-    run_config: tuple[str, ...]
-    """Overrides of a Flower app's own settings."""
-    opens_page: bool
-    """Open the page in the user's browser."""
-    substitute: bool = False
-    """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
-    include: tuple[str, ...] = ()
-    security: Security = field(default_factory=Security)
-    runs: Path = RUNS
-    """Parent of the runs, where ``model.initFrom.federatedJob`` is looked up."""
-    stored: FederatedJob | None = None
-    """The job of a resumed run, which is used instead of the manifest."""
-    file_digest: str | None = None
-    """The digest of the manifest from which that job came."""
-
-    def record(self) -> RunRecord | None:
-        """Return the options for ``fedjob resume``; ``None`` if they have credentials, which must not outlast a run."""
-        if "@" in (self.mlflow or ""):
-            return None
-        security = self.security
-        return RunRecord(
-            file=self.file.resolve(),
-            file_digest=self.file_digest or digest_of(self.file),
-            runs=self.runs.absolute(),
-            overrides=self.overrides,
-            events=_absolute(self.events),
-            mlflow=self.mlflow,
-            listen=self.listen,
-            run_config=self.run_config,
-            substitute=self.substitute,
-            include=self.include,
-            security=replace(security, tls_cert=_absolute(security.tls_cert), tls_key=_absolute(security.tls_key)),
-        )
-
-
-def _absolute(path: Path | None) -> Path | None:
-    return path.absolute() if path else None
-
-
-def run(options: RunOptions, forks: ForkServer) -> int:
-    """Run a job with programs that `forks` starts; return the exit code: 0 Complete, 1 Failed, 130 interrupted."""
+    ``stored`` is the job of a resumed run, which is used instead of the manifest.
+    """
     interrupt_on_signals()
+    home = home_of(options.file)
+    plan = Plan(
+        home=home,
+        code=Code(home),
+        folder=folder,
+        runs=options.runs,
+        resume=resume,
+        events=options.events,
+        mlflow=options.mlflow,
+        opens_page=opens_page,
+        listen=options.listen,
+        include=options.include,
+        environment=options.security.environment(),
+    )
     with observed_by(_RunTerminal(options)):
-        runner = _start(options, forks)
+        runner = _start(options, plan, stored, forks)
     try:
         with runner.attended():  # on Ctrl-C, stops the job and waits for its end
             runner.join()
@@ -111,22 +80,8 @@ def run(options: RunOptions, forks: ForkServer) -> int:
         return EXIT_INTERRUPTED
 
 
-def _start(options: RunOptions, forks: ForkServer) -> Runner:
+def _start(options: RunOptions, plan: Plan, stored: FederatedJob | None, forks: ForkServer) -> Runner:
     file = options.file
-    home = home_of(options.file)
-    plan = Plan(
-        home=home,
-        code=Code(home),
-        folder=options.folder,
-        runs=options.runs,
-        resume=options.resume,
-        events=options.events,
-        mlflow=options.mlflow,
-        opens_page=options.opens_page,
-        listen=options.listen,
-        include=options.include,
-        environment=options.security.environment(),
-    )
     is_flower_app = file.is_dir()
     if is_flower_app:
         from fedjob._flower.app import AppOptions, start_app  # noqa: PLC0415 - only for a Flower app
@@ -143,7 +98,7 @@ def _start(options: RunOptions, forks: ForkServer) -> Runner:
         raise UsageError(f"{file} is a manifest; --replace-aggregation is for Flower apps")
     if options.run_config:
         raise UsageError(f"{file} is a manifest; use --set, as --run-config is for Flower apps")
-    return start_job(options.stored or load_manifest(file, options.overrides), plan, forks)
+    return start_job(stored or load_manifest(file, options.overrides), plan, forks)
 
 
 class _RunTerminal(Terminal):
@@ -151,7 +106,8 @@ class _RunTerminal(Terminal):
 
     def __init__(self, options: RunOptions) -> None:
         self._options = options
-        self._record = options.record()
+        has_credentials = "@" in (options.mlflow or "")  # they must not outlast the run
+        self._record = None if has_credentials else options.record()
 
     @override
     def continuation(self, folder: Path) -> str:

@@ -59,6 +59,11 @@ def local_path(path: str | os.PathLike[str]) -> Path:
     return Path(os.path.expanduser(text))  # noqa: PTH111 - Path.expanduser raises for a name such as ~draft.csv
 
 
+def absolute(path: str | os.PathLike[str] | None) -> Path | None:
+    """Return a path that does not depend on the working folder."""
+    return None if path is None else local_path(path).absolute()
+
+
 @contextmanager
 def remote(url: str, *, exit_code: int = EXIT_FAILED) -> Iterator["Remote"]:
     """Yield the object at a URL; its failures raise `StorageError`."""

@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -70,15 +71,16 @@ def fork_server() -> Iterator["ForkServer"]:
 @security_options
 @TENSORBOARD
 @MLFLOW
-def run_command(**options: Any) -> None:
+def run_command(folder: Path | None, resume: bool, opens_page: bool, **options: Any) -> None:
     """Run the job in FILE on this machine. FILE is a manifest or the folder of a Flower app.
 
     Exit codes: 0 Complete, 1 Failed, 2 wrong manifest or usage (nothing was started), 130 interrupted (can be resumed).
     """
     with fork_server() as forks:
-        from fedjob._cli.run import RunOptions, run
+        from fedjob._cli.run import run
+        from fedjob._cli.run_options import RunOptions
 
-        sys.exit(run(RunOptions(**options), forks))
+        sys.exit(run(RunOptions(**options), forks, folder=folder, resume=resume, opens_page=opens_page))
 
 
 @cli.command("lab")

@@ -1,9 +1,10 @@
-"""Keep the options of ``fedjob run`` in the run's folder, for ``fedjob resume``.
+"""The options of ``fedjob run`` that the run's folder keeps for ``fedjob resume``.
 
 The folder's job has the spec already. Environment variables, such as tokens, are not kept.
 """
 
 import hashlib
+from dataclasses import replace
 from pathlib import Path
 from typing import Self
 
@@ -11,25 +12,45 @@ from pydantic import ValidationError
 
 from fedjob._engine.security import Security
 from fedjob._errors import UsageError, file_errors
-from fedjob._local.folder import RunFolder
+from fedjob._local.folder import RUNS, RunFolder
+from fedjob._local.locations import absolute
 from fedjob_protocol.wire import Message
 
 
-class RunRecord(Message):
-    """The fields of `RunOptions` that a resumed run needs, with absolute paths."""
+class RunOptions(Message):
+    """The options that stay the same when a run is resumed."""
 
     file: Path
-    file_digest: str | None
+    """A manifest, or the folder of a Flower app."""
+    file_digest: str | None = None
     """The digest of the manifest at the start; ``None`` for a Flower app."""
-    runs: Path
+    runs: Path = RUNS
+    """Parent of the runs, where ``model.initFrom.federatedJob`` is looked up."""
     overrides: tuple[str, ...] = ()
     events: Path | None = None
+    """Parent folder of TensorBoard event files."""
     mlflow: str | None = None
+    """MLflow tracking server."""
     listen: tuple[str, int] | None = None
+    """Address of the aggregator; ``None`` means a free port of 127.0.0.1."""
     run_config: tuple[str, ...] = ()
+    """Overrides of a Flower app's own settings."""
     substitute: bool = False
+    """Aggregate with the nearest strategy of fedjob instead of a Flower app's own."""
     include: tuple[str, ...] = ()
     security: Security = Security()
+
+    def record(self) -> Self:
+        """Return the options to save: with absolute paths, and with the manifest's digest."""
+        security = self.security
+        changes = {
+            "file": self.file.resolve(),
+            "file_digest": self.file_digest or digest_of(self.file),
+            "runs": self.runs.absolute(),
+            "events": absolute(self.events),
+            "security": replace(security, tls_cert=absolute(security.tls_cert), tls_key=absolute(security.tls_key)),
+        }
+        return self.model_copy(update=changes)
 
     def save(self, folder: RunFolder) -> None:
         """Write the record to a run's folder."""
