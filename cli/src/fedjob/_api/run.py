@@ -308,7 +308,7 @@ class Run:
     def stop(self) -> None:
         """Stop the job and free its resources; its rounds are kept. On a cluster, the pods end shortly after."""
         if isinstance(self._source, ClusterJob):
-            self._source.set_suspended(is_suspended=True)
+            self._source.suspend()
         elif self._runner and not self._runner.has_ended():
             self._runner.stop()
             self._runner.join()

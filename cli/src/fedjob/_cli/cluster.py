@@ -40,9 +40,9 @@ def resume(cluster: Cluster, name: str, overrides: tuple[str, ...]) -> None:
     _print_change(cluster, resume_job(ClusterJob(cluster, name), overrides), "patched")
 
 
-def set_suspended(cluster: Cluster, name: str, *, is_suspended: bool) -> None:
-    """Suspend or resume a job."""
-    _print_change(cluster, ClusterJob(cluster, name).set_suspended(is_suspended=is_suspended), "patched")
+def suspend(cluster: Cluster, name: str) -> None:
+    """Suspend a job."""
+    _print_change(cluster, ClusterJob(cluster, name).suspend(), "patched")
 
 
 def _print_change(cluster: Cluster, job: Document, verb: str, *, is_dry: bool = False) -> None:

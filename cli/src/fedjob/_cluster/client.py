@@ -6,6 +6,7 @@ Every command with ``--namespace`` goes through a `Cluster`, which logs in on fi
 import json
 import re
 import weakref
+from base64 import b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
@@ -19,12 +20,10 @@ from typing_extensions import override
 from fedjob._errors import ClusterError
 from fedjob._local.http import error_detail
 from fedjob._observer import observer, warn
-from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS, Kind
+from fedjob_operator._adapters.kube.documents import FEDERATIONS, JOBS, PODS, SECRETS, Kind
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.types import Document
-from fedjob_operator._api.v1alpha1 import (
-    FederatedJob,
-)
+from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._kubernetes.errors import ApiUnavailableError, LoginError
 from fedjob_protocol._kubernetes.retries import is_transient
@@ -105,8 +104,7 @@ class Cluster:
 
     def job(self, name: str) -> FederatedJob:
         """Read a job."""
-        with self.stream("GET", self.path(JOBS, name)) as response:
-            return parse_job(response.read())
+        return parse_job(self.request("GET", self.path(JOBS, name)))
 
     def job_names(self) -> list[str]:
         """Return the names of all jobs."""
@@ -115,6 +113,10 @@ class Cluster:
     def pods(self, selector: str) -> list[Document]:
         """Return the pods that a label selector matches."""
         return self.items(self.path(PODS), labelSelector=selector)
+
+    def token(self, secret: str) -> str:
+        """Return the token in a Secret."""
+        return b64decode(self.request("GET", self.path(SECRETS, secret))["data"]["token"]).decode()
 
     def items(self, path: str, **query: str) -> list[Document]:
         """Return the objects below a path."""
@@ -189,7 +191,7 @@ def _refusal(url: str, status: int, raw: bytes, location: str) -> ClusterError:
     return ClusterError(message, reason=UNREACHABLE if is_transient(status) else str(answer.get("reason", "")))
 
 
-def parsed(text: str | bytes) -> Document:
+def parsed(text: bytes) -> Document:
     """Parse a JSON object of the API server.
 
     Raises:
@@ -200,22 +202,24 @@ def parsed(text: str | bytes) -> Document:
     except ValueError:
         document = None
     if not isinstance(document, dict):
-        shown = text if isinstance(text, str) else text.decode(errors="replace")
-        raise ClusterError(f"expected JSON from the API server, but got {shown[:100]!r}")
+        raise ClusterError(f"expected JSON from the API server, but got {text.decode(errors='replace')[:100]!r}")
     return document
 
 
-def parse_job(text: str | bytes) -> FederatedJob:
-    """Parse a job in the JSON of the API server.
+def parse_job(document: Document) -> FederatedJob:
+    """Parse a job of the API server; raise `ClusterError` if this version does not understand it."""
+    with understood("job"):
+        return FederatedJob.from_document(document)
 
-    Raises:
-        FedjobError: If this version does not understand it.
-    """
+
+@contextmanager
+def understood(kind: str) -> Iterator[None]:
+    """Raise `ClusterError` if the block cannot validate an object of a kind."""
     try:
-        return FederatedJob.from_document(parsed(text))
+        yield
     except ValidationError as error:
         first = error.errors()[0]
-        raise ClusterError(f"this version cannot read the job: {path_of(first['loc'])}: {first['msg']}") from error
+        raise ClusterError(f"this version cannot read the {kind}: {path_of(first['loc'])}: {first['msg']}") from error
 
 
 def with_permission(message: str) -> str:

@@ -425,7 +425,7 @@ def _upgrade(cluster: Cluster) -> Finding:
     """Name the jobs of another release that this one could not simply move, in all namespaces that the user sees."""
     steps = []
     for document in visible(cluster, JOBS).items:
-        job = parse_job(json.dumps(document))
+        job = parse_job(document)
         is_held = job.status.reason == Reason.OTHER_RELEASE
         if step := why_held(job) if is_held else step_before_upgrade(job):
             steps.append(f"Job {job.metadata.namespace}/{job.metadata.name}: {step}.")

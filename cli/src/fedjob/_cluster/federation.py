@@ -5,18 +5,14 @@ Requests go through the API server's proxy, with the token from the hub's Secret
 """
 
 import time
-from base64 import b64decode
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from pydantic import ValidationError
-
-from fedjob._cluster.client import Cluster
+from fedjob._cluster.client import Cluster, understood
 from fedjob._errors import ClusterError
 from fedjob._observer import observer, warn
-from fedjob_operator._adapters.kube.documents import FEDERATIONS, PODS, SECRETS
+from fedjob_operator._adapters.kube.documents import FEDERATIONS, PODS
 from fedjob_operator._api.federation_resource import ACCEPTED, Federation, HubReason, HubStatus
-from fedjob_operator._api.problems import path_of
 from fedjob_operator._api.types import ConditionStatus, Document, as_object, entries
 from fedjob_operator._validation.privacy import LAST_APPLIED_ANNOTATION
 from fedjob_protocol._codes.reasons import Reason
@@ -36,12 +32,8 @@ _TRANSIENT_REASONS: Final = frozenset(
 
 def parse_federation(document: Document) -> Federation:
     """Parse an object of the API server, or raise `ClusterError`."""
-    try:
+    with understood("Federation"):
         return Federation.from_document(document)
-    except ValidationError as error:
-        first = error.errors()[0]
-        problem = f"{path_of(first['loc'])}: {first['msg']}"
-        raise ClusterError(f"this version cannot read the Federation: {problem}") from error
 
 
 def named_federations(job: Document) -> list[str]:
@@ -73,8 +65,7 @@ class ClusterHub:
         """Send a request to the hub's administrative port, and return the body of a successful answer."""
         cluster = self.cluster
         _, hub = self._wait_until_ready()
-        token = b64decode(cluster.request("GET", cluster.path(SECRETS, hub.secret))["data"]["token"]).decode()
-        headers = {TOKEN_HEADER: token, **VERSIONS, "Content-Type": "application/json"}
+        headers = {TOKEN_HEADER: cluster.token(hub.secret), **VERSIONS, "Content-Type": "application/json"}
         url = cluster.path(PODS, f"https:{hub.pod}:{ADMIN_PORT}") + f"/proxy{path}"
         with cluster.stream(method, url, body, headers) as answer:
             return answer.read()

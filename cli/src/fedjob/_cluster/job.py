@@ -8,7 +8,6 @@ import json
 import math
 import shlex
 import time
-from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -24,7 +23,7 @@ from fedjob._errors import ClusterError, FedjobError
 from fedjob._local.http import ANSWER_SECONDS, BLOCK_BYTES
 from fedjob._local.large_files import downloaded
 from fedjob._observer import OnBytes, observer, option, warn
-from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS, SECRETS
+from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, JOBS, PODS
 from fedjob_operator._api.types import ConditionType, Document
 from fedjob_operator._api.v1alpha1 import (
     JOB_UID_LABEL,
@@ -150,12 +149,11 @@ class ClusterJob:
                 if event.get("type") == "DELETED":
                     raise deleted
                 if event.get("type") in {"ADDED", "MODIFIED"}:
-                    yield parse_job(json.dumps(event["object"]))
+                    yield parse_job(event["object"])
 
-    def set_suspended(self, *, is_suspended: bool) -> Document:
-        """Suspend or resume the job. A finished one that is suspended stops its aggregator at once."""
-        metadata = {"annotations": {SERVE_UNTIL: None}} if is_suspended else {}
-        return self._patch({"metadata": metadata, "spec": {"suspend": is_suspended}})
+    def suspend(self) -> Document:
+        """Suspend the job. A finished one stops its aggregator at once."""
+        return self._patch({"metadata": {"annotations": {SERVE_UNTIL: None}}, "spec": {"suspend": True}})
 
     def delete(self) -> list[str]:
         """Delete the job, and return the volumes that are kept."""
@@ -309,8 +307,7 @@ class ClusterJob:
         if secret is None:
             raise ClusterError(f"pod {pod['metadata']['name']} is of an earlier fedjob; upgrade the operator")
         if secret not in self._tokens:
-            encoded = self.cluster.request("GET", self.cluster.path(SECRETS, secret))["data"]["token"]
-            self._tokens[secret] = b64decode(encoded).decode()
+            self._tokens[secret] = self.cluster.token(secret)
         return {routes.TOKEN_HEADER: self._tokens[secret]}
 
     def _aggregator(self, job: FederatedJob) -> Document | None:

@@ -8,7 +8,7 @@ index. ``tail`` is the number of lines from the end of each log; -1 means all.
 import queue
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 from urllib.parse import urlencode
@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.saved_logs import read_saved, saved_lines, why_no_log
 from fedjob._errors import ClusterError, FedjobError
-from fedjob._local.logs import LOOK_SECONDS, LogLine, ProgramFilter
+from fedjob._local.logs import LOOK_SECONDS, LogLine, ProgramFilter, last_lines
 from fedjob._observer import observed_thread, warn
 from fedjob_operator._adapters.kube.documents import PODS
 from fedjob_operator._adapters.kube.pod_view import pod_uid
@@ -108,9 +108,15 @@ def container_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> It
 
 
 def container_log(source: ClusterJob, pod: Document, container: str, *, tail: int) -> Iterator[LogLine]:
-    """Yield the last lines of one container."""
-    with _skipping_unreadable_log(pod), source.cluster.stream("GET", _url(source, pod, container, tail)) as response:
-        yield from _lines(pod, container, response)
+    """Yield the last lines of one container, or none if only the log of this pod cannot be read."""
+    try:
+        with source.cluster.stream("GET", _url(source, pod, container, tail)) as response:
+            yield from _lines(pod, container, response)
+    except ClusterError as error:
+        if error.reason == "Forbidden":
+            raise
+        if error.reason != "NotFound":
+            warn(f"fedjob: cannot read the log of pod {pod['metadata']['name']}: {error}")
 
 
 def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:
@@ -124,9 +130,7 @@ def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine
     """Return why a deleted pod ended, and its last lines."""
     name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
     program = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted"
-    lines = (record.log or "").splitlines()
-    if tail >= 0:
-        lines = lines[max(len(lines) - tail, 0) :]
+    lines = last_lines((record.log or "").splitlines(), tail)
     return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
 
 
@@ -196,18 +200,6 @@ class _Follower:
         self._is_closed = True
         with suppress(OSError, ValueError, RuntimeError):  # it has ended already
             self._shutdown()
-
-
-@contextmanager
-def _skipping_unreadable_log(pod: Document) -> Iterator[None]:
-    """Go on if only the log of this pod cannot be read."""
-    try:
-        yield
-    except ClusterError as error:
-        if error.reason == "Forbidden":
-            raise
-        if error.reason != "NotFound":
-            warn(f"fedjob: cannot read the log of pod {pod['metadata']['name']}: {error}")
 
 
 def main_container(pod: Document) -> str:

@@ -6,7 +6,7 @@
 from collections.abc import Iterator
 
 from fedjob._cluster.job import ClusterJob
-from fedjob._local.logs import LogLine, ProgramFilter
+from fedjob._local.logs import LogLine, ProgramFilter, last_lines
 from fedjob._observer import warn
 from fedjob_operator._adapters.kube.documents import SECRETS
 from fedjob_operator._api.saved_logs import SECRET_TYPE, SavedLog, unpacked
@@ -33,10 +33,7 @@ def read_saved(source: ClusterJob, job: FederatedJob, which: ProgramFilter) -> l
 def saved_lines(logs: list[SavedLog], *, tail: int) -> Iterator[LogLine]:
     """Yield the last lines of each pod, and warn of the logs that the operator could not read."""
     for log in logs:
-        lines = log.text.splitlines()
-        if tail >= 0:  # -1 means all
-            lines = lines[max(len(lines) - tail, 0) :]
-        for line in lines:
+        for line in last_lines(log.text.splitlines(), tail):
             yield LogLine(f"pod/{log.pod}/{log.container}, deleted", line)
     if lost := [log for log in logs if log.problem]:
         others = f" and of {len(lost) - 1} more" if len(lost) > 1 else ""

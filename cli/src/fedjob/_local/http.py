@@ -3,29 +3,25 @@
 import json
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
 from fedjob._errors import ProgramError
 from fedjob._local.processes import HOST
-from fedjob._observer import OnBytes
 
 ANSWER_SECONDS = 120.0
 """Read timeout of a request to a program."""
 BLOCK_BYTES = 1 << 20
 
 
-async def request(  # noqa: PLR0913 - the parts of a request
+async def request(
     url: str,
     program: str,
     *,
-    socket: Path | None = None,
     method: str = "POST",
     headers: dict[str, str] | None = None,
     authority: str | None = None,
     body: Any = None,
     files: Mapping[str, bytes] | None = None,
-    on_bytes: OnBytes = lambda _received, _expected: None,
     write: Callable[[bytes], None] | None = None,
 ) -> bytes:
     """Send a request, and return the answer.
@@ -35,13 +31,11 @@ async def request(  # noqa: PLR0913 - the parts of a request
     Args:
         url: The URL.
         program: Name of the program, for error messages.
-        socket: Unix socket to connect to, instead of the host of the URL.
         method: Method of a request with a body or files; without them it is GET.
         headers: Further headers.
         authority: For the URL of a pod with TLS: the certificate of its job's authority.
         body: The body, which is sent as JSON.
         files: Files by name, which are sent as a form instead of a body.
-        on_bytes: Called while the answer arrives.
         write: Gets the blocks of a successful answer, which is then not returned.
 
     Raises:
@@ -51,7 +45,6 @@ async def request(  # noqa: PLR0913 - the parts of a request
 
     from fedjob_protocol._privacy.tls import verified  # noqa: PLC0415 - like aiohttp
 
-    connector = aiohttp.UnixConnector(str(socket)) if socket else None
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=ANSWER_SECONDS, sock_read=ANSWER_SECONDS)
     headers = {"Accept-Encoding": "identity", **(headers or {})}
     method = "GET" if body is None and files is None else method
@@ -62,16 +55,13 @@ async def request(  # noqa: PLR0913 - the parts of a request
     target: dict[str, Any] = verified(url, authority) if authority else {"url": url, "ssl": not is_loopback}
     try:
         async with (
-            aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
+            aiohttp.ClientSession(timeout=timeout) as session,
             session.request(method, **target, headers=headers, json=body, data=form if files else None) as response,
         ):
             received = bytearray()
             take = write if write and response.ok else received.extend
-            size = 0
             async for block in response.content.iter_chunked(BLOCK_BYTES):
                 take(block)
-                size += len(block)
-                on_bytes(size, response.content_length)
     except (aiohttp.ClientError, OSError) as error:
         raise ProgramError(f"{program} does not answer: {type(error).__name__}: {error}") from error
     if response.status >= 400:

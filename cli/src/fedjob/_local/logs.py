@@ -41,6 +41,11 @@ class LogLine(NamedTuple):
         return f"[{self.program}] {self.line}"
 
 
+def last_lines(lines: list[str], tail: int) -> list[str]:
+    """Return the last ``tail`` lines, or all if it is negative."""
+    return lines if tail < 0 else lines[max(len(lines) - tail, 0) :]
+
+
 def logged_warnings(path: Path) -> list[str]:
     """Return the warnings of the last run in the clients' logs, each once, with the first client that logged it."""
     starts: dict[str, int] = {}
@@ -119,7 +124,5 @@ def _new_lines(path: Path, which: ProgramFilter, offsets: dict[Path, int], tail:
             complete, newline, _ = log.read().rpartition(b"\n")
         offsets[file] += len(complete + newline)
         lines = complete.decode(errors="replace").split("\n") if newline else []
-        if is_new and tail >= 0:
-            lines = lines[max(len(lines) - tail, 0) :]
-        for line in lines:
+        for line in last_lines(lines, tail) if is_new else lines:
             yield LogLine(file.stem, line)

@@ -180,14 +180,14 @@ def stop_command(target: str, cluster: "Cluster | None") -> None:
 
     To continue the job, use `fedjob resume`.
     """
-    from fedjob._cli.cluster import set_suspended
+    from fedjob._cli.cluster import suspend
     from fedjob._cli.page import stop_run
     from fedjob._local.folder import RunFolder
 
     if cluster is None:
         stop_run(RunFolder(Path(target)))
     else:
-        set_suspended(cluster, target, is_suspended=True)
+        suspend(cluster, target)
 
 
 @cli.command("delete")
