@@ -31,7 +31,7 @@ from fedjob_operator._api.resolve import client_privacy, federation_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.admin_api import HubAccess
-from fedjob_protocol._runtime.process import CannotListenError, check_reach
+from fedjob_protocol._runtime.process import reaches_others
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol._user_code.archive import digest_of, unpack
 from fedjob_protocol._user_code.settings import ARCHIVE_KEY
@@ -123,12 +123,9 @@ def new_link(
     """Compare a job with the sites' offers, and pack its code; raise `FedjobError` if the sites could not run it."""
     hub = running_hub(federation_of(job.spec) or "", near=home)
     url = urlsplit(hub.view().url)
-    if client_privacy(job.spec) and url.scheme != "https":
-        try:
-            check_reach(url.hostname or "", problem="", is_insecure=False)  # passes only for loopback
-        except CannotListenError:
-            problem = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
-            raise UsageError(f"{problem}; serve it with an https URL") from None
+    if client_privacy(job.spec) and url.scheme != "https" and reaches_others(url.hostname or ""):
+        problem = f"spec.privacy demands TLS, but the sites reach {hub.name} at {url.geturl()}"
+        raise UsageError(f"{problem}; serve it with an https URL")
     if include and sends_code is None:  # further files imply that code is sent
         sends_code = True
     is_sent = check_offers(job, offers_for(job.spec, hub), code, sends_code=sends_code)

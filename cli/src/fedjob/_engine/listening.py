@@ -28,12 +28,19 @@ from fedjob_operator._api.spec import External
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._messages.registration import MEMBER_TOKENS_VARIABLE, REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
-from fedjob_protocol._runtime.process import INSECURE_VARIABLE, CannotListenError, base_url, check_reach, listen
+from fedjob_protocol._runtime.process import (
+    INSECURE_VARIABLE,
+    CannotListenError,
+    base_url,
+    check_reach,
+    listen,
+    reaches_others,
+)
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import ClientConfig
 
 
-def check_registration(host: str, groups: Sequence[External] = (), environment: Mapping[str, str] = os.environ) -> None:
+def check_registration(host: str, groups: Sequence[External], environment: Mapping[str, str]) -> None:
     """Refuse an address that other machines can reach if clients need no token to register.
 
     Args:
@@ -46,7 +53,7 @@ def check_registration(host: str, groups: Sequence[External] = (), environment: 
     """
     for group in groups:
         check_member_tokens(group.members)
-    admits_only_members = bool(groups) and all(group.members for group in groups)
+    admits_only_members = all(group.members for group in groups)
     if os.environ.get(REGISTRATION_TOKEN_VARIABLE) or admits_only_members:
         return
     problem = f"anyone may register without {REGISTRATION_TOKEN_VARIABLE}"
@@ -79,7 +86,7 @@ def check_member_tokens(members: Sequence[str]) -> set[str]:
     return set(owners)
 
 
-def open_address(host: str, port: int, *, option: str, environment: Mapping[str, str] = os.environ) -> socket.socket:
+def open_address(host: str, port: int, *, option: str, environment: Mapping[str, str]) -> socket.socket:
     """Open a listening socket, and check the certificate for it.
 
     Raises:
@@ -98,7 +105,7 @@ def open_address(host: str, port: int, *, option: str, environment: Mapping[str,
         raise UsageError(str(error)) from error
 
 
-def public_url(listening: socket.socket, environment: Mapping[str, str] = os.environ) -> str:
+def public_url(listening: socket.socket, environment: Mapping[str, str]) -> str:
     """Return the URL at which clients on this machine reach a server."""
     url = base_url(listening)
     return url.replace("http://", "https://", 1) if environment.get(TLS_CERT_VARIABLE) else url
@@ -192,10 +199,7 @@ def open_listening(
 
 def check_certificate(job: FederatedJob, host: str, environment: Mapping[str, str]) -> None:
     """Raise `UsageError` if a job demands TLS, and other machines could reach it without."""
-    if client_privacy(job.spec) and not environment.get(TLS_CERT_VARIABLE):
-        try:
-            check_reach(host, problem="", is_insecure=False)  # passes only for loopback
-        except CannotListenError as error:
-            problem = f"spec.privacy demands TLS, but there is no certificate to listen on {host} with"
-            remedy = f"give one with {option('--tls-cert')}, or listen on 127.0.0.1 behind a proxy that adds TLS"
-            raise UsageError(f"{problem}; {remedy}") from error
+    if client_privacy(job.spec) and not environment.get(TLS_CERT_VARIABLE) and reaches_others(host):
+        problem = f"spec.privacy demands TLS, but there is no certificate to listen on {host} with"
+        remedy = f"give one with {option('--tls-cert')}, or listen on 127.0.0.1 behind a proxy that adds TLS"
+        raise UsageError(f"{problem}; {remedy}")

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -42,9 +41,11 @@ from fedjob._engine.sessions import (
     check_budget,
     check_sessions,
     external_of,
+    session_folder,
     session_job,
     session_summary,
     session_template,
+    stored_sessions,
 )
 from fedjob._engine.working_folders import working_folders
 from fedjob._errors import FedjobError, ManifestError, file_errors
@@ -124,14 +125,11 @@ class SessionServer:
         assert settings.listening is not None
         self._url = public_url(settings.listening, settings.environment)
         root, _, port = self._url.rpartition(":")
-        self._other_urls = [f"{root}:{int(port) + index}" for index in range(1, template.spec.aggregator.replicas)]
-        """URLs of the other aggregators, which only run during a session."""
-        self.urls = [self._url, *self._other_urls]
+        self.urls = [f"{root}:{int(port) + index}" for index in range(template.spec.aggregator.replicas)]
+        """URLs of the aggregators. All but the first only run during a session."""
         self._history: list[SessionSummary] = []
-        for number in count(1):
-            if not self._session_folder(number).job_file.exists():
-                break
-            self._history.append(session_summary(number, self._session_folder(number).load(), self._last_metric()))
+        for number, job in enumerate(stored_sessions(folder), 1):
+            self._history.append(session_summary(number, job, self._last_metric()))
         self._state = SessionState.IDLE
         self._message = ""
         self._refusal: str | None = None
@@ -151,9 +149,6 @@ class SessionServer:
         command += script_options(self._template)
         return [f"clients: {command}", *algorithm_hints(self._template)]
 
-    def _session_folder(self, number: int) -> RunFolder:
-        return RunFolder(self._folder.path / f"session-{number}")
-
     def _last_metric(self) -> float | None:
         """Return the objective's metric at the end of the newest session that has one."""
         return next((summary.after for summary in reversed(self._history) if summary.after is not None), None)
@@ -163,7 +158,7 @@ class SessionServer:
         with self._predictor_process:
             if self._history and self._history[-1].ended is None:
                 inform(f"resuming session {len(self._history)}")
-                note_lost_certificate(self._template, self._session_folder(len(self._history)))
+                note_lost_certificate(self._template, session_folder(self._folder, len(self._history)))
                 await asyncio.gather(self._train(), self._load_model(self._history[:-1]))
             while True:
                 await self._wait_for_request()
@@ -171,7 +166,7 @@ class SessionServer:
 
     async def _wait_for_request(self) -> None:
         """Serve without a job until a session was requested, and create its job."""
-        folder = self._session_folder(len(self._history)) if self._history else self._folder
+        folder = session_folder(self._folder, len(self._history)) if self._history else self._folder
         if self._history:
             folder.prepare().release()  # a copy of the folder may lack its logs
         pods = LocalPods(replace(self._settings, folder=folder.path.resolve()), clock=utc_now)
@@ -238,12 +233,12 @@ class SessionServer:
         model: Path | None = None
         if last is not None and not wanted.new_model:
             _, model = last
-        check_budget(self._template, (self._session_folder(past.number).load() for past in self._history))
+        check_budget(self._template, stored_sessions(self._folder))
         places = max(clients, num_clients(self._template.spec))
         job = session_job(self._template, wanted, places=places, model=model)
         if problems := [*spec_problems(job.spec), *training_problems(job.spec)]:
             raise ManifestError(problems)
-        folder = self._session_folder(number)
+        folder = session_folder(self._folder, number)
         with folder.prepare(), file_errors(folder.job_file):
             job = created(job, folder, Path(self._settings.trainer_path))
         summary = session_summary(number, job, self._last_metric())
@@ -256,7 +251,7 @@ class SessionServer:
     def _last_model(self, sessions: list[SessionSummary]) -> tuple[FederatedJob, Path] | None:
         """Return the newest of these sessions with a model, and the checkpoint of its result."""
         for summary in reversed(sessions):
-            folder = self._session_folder(summary.number)
+            folder = session_folder(self._folder, summary.number)
             job = folder.load()
             if result := resulting_model(job):
                 return job, (folder.path / leader_folder(job) / checkpoint_name(result.round)).resolve()
@@ -287,7 +282,7 @@ class SessionServer:
     async def _train(self) -> None:
         """Run the newest session to its end, and report its progress to its aggregator."""
         number = len(self._history)
-        folder = self._session_folder(number)
+        folder = session_folder(self._folder, number)
         metric_before = self._history[-1].before
         self._state = SessionState.CLIENTS_TRAINING
         self._stopped.clear()
@@ -372,9 +367,9 @@ def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionSe
         open_address(options.host, options.port, option="--port", environment=environment) as listening,
     ):
         common_token = os.environ.get(REGISTRATION_TOKEN_VARIABLE)
-        tokens = check_member_tokens(external_of(template).members) | (
-            {common_token.strip()} if common_token else set()
-        )
+        tokens = check_member_tokens(external_of(template).members)
+        if common_token:
+            tokens.add(common_token.strip())
         token, token_source = owner_token(folder.path, tokens) or ("", "")
         needed_clients = 0 if options.places else min_clients(template.spec)
         places = num_clients(template.spec)  # the least number of client indices in a session

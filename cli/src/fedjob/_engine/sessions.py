@@ -15,7 +15,6 @@ from typing import Any, Final
 from pydantic import ValidationError
 
 from fedjob._engine.security import Security
-from fedjob._engine.session_sizes import session_sizes
 from fedjob._errors import ManifestError, UsageError
 from fedjob._local.checkout import git_of
 from fedjob._local.code import Code
@@ -28,8 +27,8 @@ from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
 from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import clients_per_round, federation_of, over_select
-from fedjob_operator._api.spec import External
+from fedjob_operator._api.resolve import clients_per_round, federation_of, group_size, over_select
+from fedjob_operator._api.spec import External, FederatedJobSpec
 from fedjob_operator._api.status import resulting_metrics
 from fedjob_operator._api.types import Phase, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, KIND, FederatedJob
@@ -135,22 +134,38 @@ def _served(manifest: FederatedJob, options: ServerOptions) -> FederatedJob:
     """Return the job of a manifest with the options of the command, and with a group that registers."""
     document = dump(manifest)
     spec = document["spec"]
-    sizes = session_sizes(manifest.spec, places=options.places, min_clients=options.min_clients)
+    places, to_start, min_reports = _least_sizes(manifest.spec, options)
     group = {name: value for name, value in spec["clientGroups"][0].items() if name not in _POD_FIELDS}
-    spec["clientGroups"] = [_with_places(group, sizes.places)]
-    spec["roundPolicy"] |= _without_none(
-        {"minReports": sizes.min_reports, "clientsPerRound": options.clients_per_round}
-    )
+    spec["clientGroups"] = [_with_places(group, places)]
+    spec["roundPolicy"] |= _without_none({"minReports": min_reports, "clientsPerRound": options.clients_per_round})
     spec["aggregator"] |= _without_none({"replicas": options.replicas})
     spec |= _without_none(
         {
-            "minClients": sizes.min_clients,
+            "minClients": to_start,
             "rounds": options.rounds,
             "joinWaitSeconds": options.join_wait_seconds,
             "lateJoiners": options.late_joiners.capitalize() if options.late_joiners else None,
         }
     )
     return FederatedJob.from_document(document)
+
+
+def _least_sizes(spec: FederatedJobSpec, options: ServerOptions) -> tuple[int, int, int]:
+    """Return a session's places, the clients that have to be there for its start, and the updates that a round needs.
+
+    A session has more places if more clients are registered. ``--min-clients`` replaces the defaults and
+    ``spec.minClients``.
+    """
+    group = spec.client_groups[0]
+    if group.external:
+        stated_places = group_size(group)
+        default_count = clients_per_round(spec)
+    else:  # the group's replicas describe pods, which a server does not start
+        stated_places = 1
+        default_count = spec.min_clients or 1
+    min_reports = max(spec.round_policy.min_reports or 0, options.min_clients or 0) or default_count
+    to_start = options.min_clients or spec.min_clients or max(default_count, min_reports)
+    return max(options.places, stated_places, to_start, min_reports), to_start, min_reports
 
 
 def _with_places(group: dict[str, Any], places: int) -> dict[str, Any]:
@@ -261,18 +276,28 @@ def session_summary(number: int, job: FederatedJob, before: float | None) -> Ses
     )
 
 
+def session_folder(server: RunFolder, number: int) -> RunFolder:
+    """Return the folder of a session, counted from 1."""
+    return RunFolder(server.path / f"session-{number}")
+
+
+def stored_sessions(server: RunFolder) -> list[FederatedJob]:
+    """Return the jobs of a server's sessions so far; raise `FedjobError` if one cannot be read."""
+    folders = (session_folder(server, number) for number in count(1))
+    return [folder.load() for folder in takewhile(lambda folder: folder.job_file.exists(), folders)]
+
+
 def check_sessions(template: FederatedJob, folder: RunFolder) -> None:
     """Check that the server can continue with the sessions in its folder.
 
     Raises:
         FedjobError: If one cannot be read, or the last one cannot be continued.
     """
-    sessions = (RunFolder(folder.path / f"session-{number}") for number in count(1))
-    existing = takewhile(lambda session: session.job_file.exists(), sessions)
-    jobs = [(session, session.load()) for session in existing]  # all have to be readable
+    jobs = stored_sessions(folder)
     if not jobs:
         return
-    last_session, job = jobs[-1]
+    job = jobs[-1]
+    last_session = session_folder(folder, len(jobs))
     _check_model(template, last_session)
     if job.status.phase not in TERMINAL:
         _check_protection(template, job, last_session)

@@ -9,7 +9,7 @@ import re
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Annotated, Final, TypeAlias
 
@@ -193,18 +193,12 @@ def _remembered(folder: FederationFolder) -> HubOptions:
         raise UsageError(f"{file} cannot be read; {remedy}") from None
 
 
-@contextmanager
-def _locked(folder: FederationFolder) -> Iterator[None]:
-    lock = FileLock(folder.lock_file)
+def _locked(folder: FederationFolder) -> AbstractContextManager[object]:
     with file_errors(folder.path, exit_code=EXIT_USAGE):
         folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         folder.queue.mkdir(parents=True, exist_ok=True)
         try:
-            lock.acquire(timeout=LOCK_SECONDS)
+            return FileLock(folder.lock_file).acquire(timeout=LOCK_SECONDS)
         except Timeout:
             remedy = f"see it with: fedjob federation show {folder.name}"
             raise UsageError(f"{folder.path} is served by another process already; {remedy}") from None
-    try:
-        yield
-    finally:
-        lock.release()

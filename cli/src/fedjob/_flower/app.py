@@ -9,7 +9,7 @@ The *wanted* job is the one that the app asks for in a stage, as opposed to the 
 
 from collections.abc import Mapping
 from contextlib import ExitStack, closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
@@ -93,7 +93,7 @@ def _run_app(options: AppOptions, plan: Plan, runner: Runner) -> FederatedJob:
             uses_server_app = not plan.resume or stage_of(folder.load()) != 0
             if uses_server_app:
                 with ExitStack() as held:
-                    return _AppRun(app, folder, options, plan=plan, runner=runner, project=project, held=held).serve()
+                    return _AppRun(app, folder, options, plan, runner, project, held).serve()
     except AppError as error:
         raise _explained(error, options.folder, runner.folder) from None
     return run_job(_stored(folder.load(), outline, options), plan, runner)
@@ -116,42 +116,34 @@ def _stored(job: FederatedJob, outline: FederatedJob, options: AppOptions) -> Fe
     return check_document(document_of(outline.metadata.name, spec), options.overrides)
 
 
+@dataclass(slots=True)
 class _AppRun:
     """Answers the requests of one start of a ServerApp. ``held`` keeps the folder's lock from the first stage on."""
 
-    def __init__(
-        self,
-        app: ServerProcess,
-        folder: RunFolder,
-        options: AppOptions,
-        *,
-        plan: Plan,
-        runner: Runner,
-        project: Request,
-        held: ExitStack,
-    ) -> None:
-        self._app = app
-        self._folder = folder
-        self._options = options
-        self._project = project
-        self._plan = plan
-        self._runner = runner
-        self._held = held
-        self._home = plan.home
-        self._shared = folder.path.resolve() / SHARED
-        self._has_begun = False
+    app: ServerProcess
+    folder: RunFolder
+    options: AppOptions
+    plan: Plan
+    runner: Runner
+    project: Request
+    held: ExitStack
+    _has_begun: bool = False
+
+    @property
+    def _shared(self) -> Path:
+        return self.folder.path.resolve() / SHARED
 
     def serve(self) -> FederatedJob:
         """Give the app its settings, run each stage that it asks for, and return the last job."""
-        outline = self._job(self._project["spec"], self._options.overrides)
-        options = self._options
+        outline = self._job(self.project["spec"], self.options.overrides)
+        options = self.options
         clients = num_clients(outline.spec)
-        if not self._project["names_clients"] and clients_in(options.overrides) is None:
+        if not self.project["names_clients"] and clients_in(options.overrides) is None:
             inform(f"note: the app names no number of clients; using --set 'spec.clientGroups[0].replicas={clients}'")
-        if not self._plan.resume and self._shared.exists():
+        if not self.plan.resume and self._shared.exists():
             raise UsageError(f"{self._shared} exists; remove it, or use --dir for another folder")
-        libraries = trainer_libraries(outline, self._home)
-        self._app.answer(
+        libraries = trainer_libraries(outline, self.plan.home)
+        self.app.answer(
             folder=str(self._shared),
             clients=clients,
             seed=outline.spec.seed,
@@ -160,23 +152,23 @@ class _AppRun:
             substitute=options.substitute,
             libraries=libraries,
         )
-        while (request := self._app.receive())["kind"] != "end":
+        while (request := self.app.receive())["kind"] != "end":
             if request["kind"] == "stage":
                 job = self._run_stage(request)
                 if job.status.phase is Phase.FAILED:
-                    return self._folder.load()
-            self._app.answer()
-        self._app.answer()
-        self._app.wait()
+                    return self.folder.load()
+            self.app.answer()
+        self.app.answer()
+        self.app.wait()
         if not self._has_begun:
             raise AppError(
                 "the ServerApp ended without a round; it has to start a strategy with num_rounds of at least 1"
             )
-        return self._folder.load()
+        return self.folder.load()
 
     def _run_stage(self, request: Request) -> FederatedJob:
-        folder = self._folder
-        options = self._options
+        folder = self.folder
+        options = self.options
         # The app has derived this stage's seed from the user's, so a `--set spec.seed` must not replace it.
         wanted = self._job(request["spec"], (*options.overrides, f"spec.seed={request['spec']['seed']}"))
         stage = stage_of(wanted)
@@ -184,42 +176,41 @@ class _AppRun:
             self._check(wanted)
         else:
             lock = folder.prepare(lambda: self._check(wanted))
-            self._held.callback(lock.release)
+            self.held.callback(lock.release)
         self._has_begun = True
         finished = earlier(folder, stage)
         if finished.job_file.exists():
             inform(f"stage {stage} is finished: {finished.path}")
-            self._app.answer()
-            self._runner.begin(folder)
-            replay(self._app)
+            self.app.answer()
+            self.runner.begin(folder)
+            replay(self.app)
             return finished.load()
-        listening = open_listening(wanted, self._plan.listen, self._plan.environment)
+        listening = open_listening(wanted, self.plan.listen, self.plan.environment)
         self._write(wanted)
-        preload(self._runner.forks, wanted, str(self._home))
+        preload(self.runner.forks, wanted, str(self.plan.home))
         announce(wanted, folder)
         caution(request["warnings"])
-        self._app.answer()
-        director = Director(self._app, folder, needs_all=request["needs_all"])
-        settings = LocalSettings(
-            folder=folder.path.resolve(),
-            trainer_path=str(self._home),
-            forks=self._runner.forks,
-            listening=listening,
-            environment={**self._plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared)},
-        )
-        with listening or ExitStack(), working_folders(wanted, self._folder, self._home, "") as variables:
-            train = partial(director.execute, replace(settings, environment={**settings.environment, **variables}))
+        self.app.answer()
+        director = Director(self.app, folder, needs_all=request["needs_all"])
+        with listening or ExitStack(), working_folders(wanted, folder, self.plan.home, "") as variables:
+            settings = LocalSettings(
+                folder=folder.path.resolve(),
+                trainer_path=str(self.plan.home),
+                forks=self.runner.forks,
+                listening=listening,
+                environment={**self.plan.environment, "FEDJOB_FLOWER_DIR": str(self._shared), **variables},
+            )
             suffix = f"-stage-{stage}" if stage > 1 else ""
-            job = supervise(folder, self._plan, self._runner, train, suffix=suffix)
+            job = supervise(folder, self.plan, self.runner, partial(director.execute, settings), suffix=suffix)
         failures = director.failures
         counted = [f"the strategy went on without {len(failures)} of its replies"] if failures else []
         caution([*request["warnings"], *counted, *failures[:MAX_WARNINGS]])
         return job
 
     def _job(self, spec: Request, overrides: tuple[str, ...]) -> FederatedJob:
-        job = check_document(document_of(self._project["name"], spec), overrides)
-        if self._folder.job_file.exists():
-            job = with_begun_values(job, self._folder)
+        job = check_document(document_of(self.project["name"], spec), overrides)
+        if self.folder.job_file.exists():
+            job = with_begun_values(job, self.folder)
         problems = [Problem(field, "the ServerApp of this run decides that") for field in replacing_server(overrides)]
         problems += problems_here(job)
         if problems:
@@ -228,9 +219,9 @@ class _AppRun:
 
     def _check(self, wanted: FederatedJob) -> None:
         """Check that the stored job of a stage, if there is one, is the same."""
-        folder = self._folder
-        finished = earlier(self._folder, stage_of(wanted))
-        if not self._plan.resume:
+        folder = self.folder
+        finished = earlier(self.folder, stage_of(wanted))
+        if not self.plan.resume:
             if not self._has_begun:  # another run may have taken the folder while the app started
                 choose(wanted.metadata.name, folder.path, resume=False)  # raises in that case
         elif finished.job_file.exists():
@@ -247,11 +238,11 @@ class _AppRun:
 
     def _write(self, wanted: FederatedJob) -> None:
         """Store the job of a stage: resume it, or move the previous stage to a subfolder and create it."""
-        folder = self._folder
+        folder = self.folder
         stored_stage = stage_of(folder.load()) if folder.job_file.exists() else 0
         is_same_stage = stored_stage == stage_of(wanted)
         stored = folder.load() if is_same_stage else None
-        wanted = packed(wanted, stored, str(self._home))  # chooses how many clients share a process
+        wanted = packed(wanted, stored, str(self.plan.home))  # chooses how many clients share a process
         with file_errors(folder.job_file):
             if is_same_stage:
                 resumed(wanted, folder)
@@ -259,7 +250,7 @@ class _AppRun:
             if stored_stage:
                 moved = set_aside(folder)
                 inform(f"stage {stage_of(wanted)} begins; stage {stored_stage} is now in {moved.path}")
-            created(wanted, folder, self._home)
+            created(wanted, folder, self.plan.home)
 
 
 def _show_initial(metrics: Mapping[str, float]) -> None:

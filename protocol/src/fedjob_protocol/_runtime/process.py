@@ -145,17 +145,22 @@ def listen(host: str, port: int, *, option: str = "--port") -> socket.socket:
     return opened
 
 
-def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
-    """Raise `CannotListenError` if other machines can reach the host, unless the user accepted the ``problem``."""
+def reaches_others(host: str) -> bool:
+    """Return whether a host has an address that is not loopback, so that other machines can reach it."""
     try:
         resolved = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except OSError:
-        return  # `listen` reports it
+        return False  # `listen` reports it
     addresses = []
     for _family, _kind, _protocol, _name, socket_address in resolved:
         ip, _, _zone = str(socket_address[0]).partition("%")  # as in fe80::1%eth0
         addresses.append(ipaddress.ip_address(ip))
-    if not is_insecure and not all(address.is_loopback for address in addresses):
+    return not all(address.is_loopback for address in addresses)
+
+
+def check_reach(host: str, problem: str, *, is_insecure: bool) -> None:
+    """Raise `CannotListenError` if other machines can reach the host, unless the user accepted the ``problem``."""
+    if not is_insecure and reaches_others(host):
         raise CannotListenError(
             f"{host} is reachable from other machines, and {problem}; --insecure ({INSECURE_VARIABLE}=1) allows this"
         )
