@@ -56,7 +56,7 @@ PRELOADED = (
     "rich.console",
     "jinja2",
     "urllib3",
-    "fedjob._cli.checks",
+    "fedjob._cli.validate",
     "fedjob._engine.federation",
     "fedjob._page.data",
     "tests.support.faults.armed",

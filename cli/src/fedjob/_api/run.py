@@ -229,8 +229,7 @@ class Run:
             )
             which = None if checkpoint is None else str(checkpoint)
             if export_of(self._source.load()).predicts_from_report:
-                chooses_model = which not in (None, "best", "final") or model is not None or trainer_path is not None
-                return column_records(job_predictions(self._source, wanted, chooses_model=chooses_model), inputs)
+                return column_records(job_predictions(self._source, wanted, which, model, trainer_path), inputs)
             result, names = prediction(self._source, wanted, which=which, code=code, model=_model_input(model))
         index = input_index(inputs)
         return Records(prediction_rows(result, names), details=result, notes=result.get("notes") or (), index=index)

@@ -1,11 +1,12 @@
 """The commands `fedjob model show`, `model pull` and `verify`: they call the library, and print text or JSON."""
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 from fedjob._api.model import format_of
 from fedjob._api.run import Run
-from fedjob._cli.output import answer, wants_json
+from fedjob._cli.output import answer, say, wants_json
 from fedjob._local.locations import Location
 from fedjob._results.adapter import WEIGHTS
 from fedjob._results.models import check_has_model, choose_round, read_model
@@ -82,9 +83,7 @@ def pull(
 def verify(source: Source) -> None:
     """Check the rounds of a job and the models that it keeps, and print the result."""
     checked = verification(source)
-    document = {"job": checked.job, "rounds": checked.rounds, "digest": checked.digest, "problems": checked.problems}
-    document["models"] = checked.models
-    answer(document)  # prints only with `-o json`, and then also if there are problems
+    answer(asdict(checked))  # prints only with `-o json`, and then also if there are problems
     checked.check()  # raises if there are any
     lines = [f"rounds 0 to {checked.rounds}: none is missing or repeated, each starts from the model before it"]
     if kept := checked.models:
@@ -92,4 +91,4 @@ def verify(source: Source) -> None:
     else:
         lines.append("models: not checked, since the job has not finished; `fedjob model pull` checks the latest")
     if not wants_json():
-        answer(document, *lines, f"digest: {checked.digest}")
+        say("\n".join([*lines, f"digest: {checked.digest}"]))

@@ -36,8 +36,7 @@ def predict(
 ) -> None:
     """Predict with a model of a run or of a job on a cluster, and print the result."""
     if export_of(source.load()).predicts_from_report:
-        chooses_model = which not in (None, "best", "final") or bool(model or trainer_path)
-        _show_columns(job_predictions(source, inputs, chooses_model=chooses_model), as_csv=as_csv)
+        _show_columns(job_predictions(source, inputs, which, model, trainer_path), as_csv=as_csv)
         return
     code = Code(trainer_path.resolve()) if trainer_path else None
     reply, names = prediction(source, inputs, which=which, code=code, model=model)

@@ -8,15 +8,14 @@ from pathlib import Path
 from fedjob._local.folder import RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
-from fedjob._results.algorithm_results import final_results
 from fedjob._results.description import results_line
-from fedjob._results.loading import loading_lines
 from fedjob._results.models import manifest_folder
 from fedjob._results.report import read_report
 from fedjob._results.workload import export_of
 from fedjob_operator._adapters.local import trainer_libraries
 from fedjob_operator._adapters.run_folder import leader_folder
-from fedjob_operator._api.resolve import yields_model
+from fedjob_operator._api.resolve import traits, yields_model
+from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.local_baseline import baseline_line
@@ -24,9 +23,11 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._report.algorithm_results import result_lines
 from fedjob_operator._report.privacy import privacy_line
+from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import Outcome
 from fedjob_protocol.aggregator_api import checkpoint_name
+from fedjob_protocol.algorithms import Result
 
 
 def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str]:
@@ -53,7 +54,7 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
     result = resulting_model(job)
     if result is None or failed_untrained:
         return lines
-    results = final_results(folder, job)
+    results = _algorithm_results(folder, job, result.round)
     lines += result_lines(results)
     if _can_predict(job):
         lines.append(f"model: {folder.path / leader_folder(job) / checkpoint_name(result.round)}")
@@ -64,6 +65,15 @@ def summary(job: FederatedJob, folder: RunFolder, *, seconds: float) -> list[str
         )
     page = f"page: {_command(folder, 'open')}"
     return [*lines, page, "next:", *_next_steps(job, folder, has_results=bool(results))]
+
+
+def _algorithm_results(folder: RunFolder, job: FederatedJob, final_round: int) -> tuple[Result, ...]:
+    """Return the tables, curves and texts that the algorithm of a complete job has stored in its final round."""
+    only_sends_updates = not traits(job.spec).has_site_code  # then the result is the model
+    if job.status.phase is not Phase.COMPLETE or only_sends_updates:
+        return ()
+    records = folder.rounds(job, since=final_round, limit=1)
+    return tuple(result for record in records for result in record.results or ())
 
 
 def _command(folder: RunFolder, *arguments: str) -> str:
@@ -117,8 +127,28 @@ def _model_steps(job: FederatedJob, folder: RunFolder) -> list[str]:
     file = f"{job.metadata.name}.pt"
     if Path(file).exists():
         file = f"{unique_name}.pt"
-    code = [f"  {line}" for line in loading_lines(job.spec, description, file)]
+    code = [f"  {line}" for line in _loading_lines(job.spec, description, file)]
     return [show, pull("--format", "pt", "--file", file), "then in PyTorch, with your module as net:", *code]
+
+
+def _loading_lines(spec: FederatedJobSpec, description: ModelDescription | None, file: str) -> list[str]:
+    """Return code that loads ``file``, in the format ``pt``, into the module ``net``."""
+    kind = description.loading if description else None
+    state = f"torch.load({file!r})"
+    if kind == "Peft":
+        lines = ["import peft", f"peft.set_peft_model_state_dict(net, {state})"]
+    elif kind == "Part" or spec.model.exclude:  # the file lacks some of the module's tensors
+        lines = [f"net.load_state_dict({state}, strict=False)"]
+    else:
+        lines = [f"net.load_state_dict({state})"]
+    lines.append("net.eval()")
+    if spec.model.exclude:
+        excluded = ", ".join(spec.model.exclude)
+        lines.append(f"# kept on the clients, so not trained in net: {excluded}; add --client NAME to pull them")
+    if description and description.lacks_constants:
+        lines.append(f"# constant tensors are not in the file: if some are random, call torch.manual_seed({spec.seed})")
+        lines.append("# before you create net")
+    return lines
 
 
 def program_name() -> str:

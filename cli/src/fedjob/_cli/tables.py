@@ -28,7 +28,7 @@ MAX_NAMED = 10
 """Limit of the clients that a row names for each verdict on updates, such as ``Rejected`` or ``Clipped``."""
 MAX_CONTRIBUTORS = 20
 """Limit of the clients that a row lists."""
-_PRIVACY_COLUMNS = ("epsilon", "seal")
+_OPTIONAL_COLUMNS = ("judged", "epsilon", "seal")
 """Shown only if a round has a value. The seal identifies the parties of a round under secure aggregation."""
 
 
@@ -93,37 +93,25 @@ def _run_row(path: Path, job: FederatedJob, others: Iterable[FederatedJob]) -> d
 def show_rounds(records: list[RoundRecord], *, has_examples: bool = True) -> None:
     """Print rounds. Without ``has_examples``, the log has only weights in their place."""
     metric_names = sorted({name for record in records for name in record.metrics or {}})
-    judged = ["judged"] if any(record.judgements for record in records) else []
-    privacy_columns = [
-        name for name in _PRIVACY_COLUMNS if any(_privacy_cells(record)[name] != "-" for record in records)
-    ]
-    columns = (
-        "round",
-        "clients",
-        "examples" if has_examples else "weight",
-        *metric_names,
-        "seconds",
-        "refused",
-        "failed",
-        *judged,
-        *privacy_columns,
-        "digest",
-    )
-    rows = [_row(record, metric_names, privacy_columns, has_judged=bool(judged)) for record in records]
+    optional = [name for name in _OPTIONAL_COLUMNS if any(_optional_cells(record)[name] for record in records)]
+    weight = "examples" if has_examples else "weight"
+    columns = ("round", "clients", weight, *metric_names, "seconds", "refused", "failed", *optional, "digest")
+    rows = [_row(record, metric_names, optional) for record in records]
     answer(records, table_of(columns, rows, left=("clients", "judged", "seal", "digest")))
     if records and records[0].round == 0 and records[0].contributors and not wants_json():
         note = "round 0 is the initial model: its client has created it, but has not trained"
         say(f"note: {note}", stream=sys.stderr)  # scripts read the table from standard output
 
 
-def _privacy_cells(record: RoundRecord) -> dict[str, str]:
+def _optional_cells(record: RoundRecord) -> dict[str, str]:
     return {
-        "epsilon": epsilon_text(record.spending.epsilon) if record.spending else "-",
-        "seal": (record.seal or "-").removeprefix("sha256:")[:12],
+        "judged": _judged(record),
+        "epsilon": epsilon_text(record.spending.epsilon) if record.spending else "",
+        "seal": (record.seal or "").removeprefix("sha256:")[:12],
     }
 
 
-def _row(record: RoundRecord, metric_names: list[str], privacy_columns: list[str], *, has_judged: bool) -> list[str]:
+def _row(record: RoundRecord, metric_names: list[str], optional: list[str]) -> list[str]:
     metrics = record.metrics or {}
     return [
         # A round has a base if it did not start from the previous one, as after the training has diverged.
@@ -134,8 +122,7 @@ def _row(record: RoundRecord, metric_names: list[str], privacy_columns: list[str
         f"{record.duration_seconds:.3f}",
         str(len(record.refused)),
         str(len(record.failed)),
-        *([_judged(record)] if has_judged else []),
-        *(_privacy_cells(record)[name] for name in privacy_columns),
+        *(_optional_cells(record)[name] or "-" for name in optional),
         record.digest.removeprefix("sha256:")[:12],
     ]
 
@@ -151,4 +138,4 @@ def _judged(record: RoundRecord) -> str:
     verdicts: dict[str, list[int]] = {}
     for judgement in record.judgements:
         verdicts.setdefault(judgement.verdict, []).append(judgement.client)
-    return "; ".join(f"{name} {shortened(clients, MAX_NAMED)}" for name, clients in sorted(verdicts.items())) or "-"
+    return "; ".join(f"{name} {shortened(clients, MAX_NAMED)}" for name, clients in sorted(verdicts.items()))

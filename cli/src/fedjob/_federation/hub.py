@@ -112,9 +112,7 @@ class Hub:
             time.sleep(POLL_SECONDS)
 
     def invite(self, site: str) -> Invitation:
-        """List a site and return its invitation, which replaces an unused one."""
-        check_name(site, "site")
-        self.transport.add_members([site])
+        """Return the invitation of a site that the transport has listed. It replaces an unused one."""
         return self._ask(Invitation, "POST", routes.INVITATION_PATH.format(site=site))
 
     def remove(self, *sites: str) -> FederationView:

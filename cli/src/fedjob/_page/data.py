@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from fedjob._errors import FedjobError
 from fedjob._manifest.fields import fields_of
-from fedjob._results.description import description, hosts, timeline, with_evidence
+from fedjob._results.description import describe_source, hosts, timeline
 from fedjob._results.models import choose_round
 from fedjob._results.progress import position_text
 from fedjob._results.report import read_report
@@ -28,7 +28,6 @@ from fedjob_operator._report.learning import counted_updates, weighted_mean
 from fedjob_operator._report.privacy import epsilon_text, privacy_line
 from fedjob_operator._report.webpage import as_html
 from fedjob_protocol._numerics.tensors import Block
-from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
 
 Row = dict[str, Any]
@@ -45,11 +44,7 @@ READ_SECONDS: Final = 0.2
 
 
 class JobPage:
-    """The data of one job on the page.
-
-    Args:
-        source: Where to read the job.
-    """
+    """The data of one job on the page."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -84,9 +79,6 @@ class JobPage:
             incidents = [moment for moment in timeline(job, (), source.events(job)) if moment.is_warning]
             status = job.status
             clients = client_rows(job, self._rounds.clients, failures)
-            described = description(
-                job, source.target, utc_now(), is_running=is_running, continuation=source.continuation()
-            )
             shown_clients = {row["client"] for row in clients}
             first_round = since if uid == self._uid else 0
             has_unread_rounds = status.rounds.committed >= len(self._rounds.rows)
@@ -95,7 +87,7 @@ class JobPage:
                 "name": job.metadata.name,
                 "uid": self._uid,
                 "target": source.target,
-                **asdict(with_evidence(source, job, described, reads_log=False)),
+                **asdict(describe_source(source, job, is_running=is_running, reads_log=False)),
                 "total": planned_rounds(job.spec),
                 "committed": max(status.rounds.committed, 0),
                 "objective": dump(job.spec.objective) if job.spec.objective else None,

@@ -33,8 +33,8 @@ class _Variant:
 class FederationPage(LoopbackServer):
     """Serves the page of a federation until `close`."""
 
-    def __init__(self, hub: Hub, port: int = 0) -> None:
-        super().__init__(_Handler, port)
+    def __init__(self, hub: Hub) -> None:
+        super().__init__(_Handler)
         self.hub = hub
         self.start()
 

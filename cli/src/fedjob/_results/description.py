@@ -1,7 +1,7 @@
 """Explain the state of a job, for `fedjob describe`, the live page and the error of a failed run.
 
 A `Description` has the *cause* of the state and a *remedy*, the next step with its commands. `description` derives both
-from the status alone. `with_evidence` adds what only a cluster shows, such as a pod's problems or a missing operator.
+from the status alone. `describe_source` adds what only a cluster shows, such as a pod's problems or a lost operator.
 The timeline lists the job's conditions, rounds and failures by time. A *target* is the job as commands name it, and
 replaces ``NAME`` in a remedy.
 """
@@ -212,16 +212,12 @@ def _pod_problems(job: FederatedJob) -> Iterator[tuple[Reason, str]]:
             yield Reason(pod.reason), f"{program_title(job, pod.role, pod.index)}: {pod.reason}: {pod.message}"
 
 
-def describe_source(source: Source, job: FederatedJob) -> Description:
-    """Explain a job as it is now."""
-    described = description(
-        job, source.target, utc_now(), is_running=source.is_running(), continuation=source.continuation()
-    )
-    return with_evidence(source, job, described, reads_log=True)
-
-
-def with_evidence(source: Source, job: FederatedJob, described: Description, *, reads_log: bool) -> Description:
-    """Add what a cluster shows beyond the status of a job: its pods, claims and operator, and a log if asked for."""
+def describe_source(
+    source: Source, job: FederatedJob, *, is_running: bool | None = None, reads_log: bool = True
+) -> Description:
+    """Explain a job as it is now, with what a cluster shows beyond its status: its pods, claims, operator and log."""
+    is_running = source.is_running() if is_running is None else is_running
+    described = description(job, source.target, utc_now(), is_running=is_running, continuation=source.continuation())
     if isinstance(source, RunFolder):
         return replace(described, warnings=tuple(with_spelt_levels(described.warnings, source, job)))
     is_held_up = described.reason not in HEALTHY or bool(slow_round(job.status, utc_now()))

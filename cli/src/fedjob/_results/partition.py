@@ -46,7 +46,7 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     assumed = [name for name in uncertain_groups if name not in unknown]
     notes = []
     try:
-        survey, _ = count_examples(job, home, is_hopeful=True)
+        survey = count_examples(job, home, is_hopeful=True)
     except DataError as error:
         if not assumed:
             raise
@@ -54,7 +54,7 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
         problem = f"{error.message} (a trainer with its own loader may not need this)"
         if not certain_request.clients:
             raise DataError(f"{job.metadata.name}: the examples cannot be counted: {problem}") from error
-        survey, _ = count_examples(job, home)
+        survey = count_examples(job, home)
         notes.append(f"the examples of {', '.join(assumed)} cannot be counted: {problem}")
     else:
         if assumed:
@@ -62,8 +62,8 @@ def count_readable(job: FederatedJob, home: Path) -> tuple[Survey, list[str]]:
     return survey, [*(f"group {name} has its own trainer, which reads its own data" for name in unknown), *notes]
 
 
-def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -> tuple[Survey, list[str]]:
-    """Return the examples of each client, and the groups whose data are not known; see `survey_request`.
+def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -> Survey:
+    """Return the examples of each client whose data are known; see `survey_request`.
 
     Raises:
         DataError: If the data cannot be read or divided.
@@ -79,8 +79,7 @@ def count_examples(job: FederatedJob, home: Path, *, is_hopeful: bool = False) -
     # The client program reads the data. Relative paths start at the folder of the manifest.
     text = request.model_dump_json(by_alias=True)
     module = "fedjob_client._checks.shares"
-    survey = ask_module(module, Survey.model_validate_json, folder=home, task="reading the data", text=text)
-    return survey, unknown_groups
+    return ask_module(module, Survey.model_validate_json, folder=home, task="reading the data", text=text)
 
 
 def survey_request(job: FederatedJob, *, is_hopeful: bool = False) -> tuple[SurveyRequest, list[str]]:

@@ -95,9 +95,7 @@ def _answer(
         wants_default_model = which in (None, "best") and model is None
         if job.spec.serve.replicas and wants_default_model:
             return _predict_on_server(ClusterJob(source.cluster, source.name), job, inputs)
-    if model is None:
-        return _predict_here(source, job, inputs, choose_round(job, which), code)
-    return _predict_here(source, job, inputs, model, code)
+    return _predict_here(source, job, inputs, choose_round(job, which) if model is None else model, code)
 
 
 def _predict_here(

@@ -168,7 +168,7 @@ def _examples(job: FederatedJob, home: Path) -> dict[int, int]:
     if not here:
         return {}
     try:
-        survey, _ = count_examples(job, home)
+        survey = count_examples(job, home)
     except DataError:  # the data may be on a cluster
         return {}
     return {share.index: share.examples for share in survey.clients if share.index in here}

@@ -20,9 +20,9 @@ def report_predictions(report: Report, inputs: Inputs, time: float | None = None
     raise UsageError(f"the report of job {report.job} has no model to apply; keep its run, and use run.predict()")
 
 
-def job_predictions(source: Source, inputs: Inputs, *, chooses_model: bool) -> PredictedColumns:
-    """Return the predictions of a job's report. ``chooses_model`` tells whether the user has named another model."""
-    if chooses_model:
+def job_predictions(source: Source, inputs: Inputs, which: str | None, *other_choices: object) -> PredictedColumns:
+    """Return the predictions of a job's report, unless the user has named another checkpoint, model or trainer."""
+    if which not in (None, "best", "final") or any(choice is not None for choice in other_choices):
         options = f"{option('--checkpoint')}, {option('--model')} and {option('--trainer-path')}"
         raise UsageError(f"this job has only the model of its report; omit {options}")
     return report_predictions(read_report(source), inputs)

@@ -13,7 +13,7 @@ import click
 from fedjob._cli.commands.options import CLUSTER, MANIFEST, ON_CLUSTER, OVERRIDES, TARGET
 from fedjob._cli.commands.root import cli
 from fedjob._cli.commands.running import fork_server
-from fedjob._cli.output import answer
+from fedjob._cli.output import answer, wants_json
 from fedjob._errors import FedjobError
 
 if TYPE_CHECKING:
@@ -166,10 +166,15 @@ def logs_command(target: str, cluster: "Cluster | None", **options: Any) -> None
 
     On a cluster, also print the last lines of deleted pods, and the tracebacks of failed clients.
     """
-    from fedjob._cli.logs import show_logs
+    from fedjob._api.run import Run
     from fedjob._results.source import source_of
 
-    show_logs(source_of(target, cluster), **options)
+    lines = Run(source_of(target, cluster)).iter_logs(**options)
+    if wants_json() and not options["follow"]:
+        answer([line._asdict() for line in lines])
+    else:  # each line as it arrives
+        for line in lines:
+            answer(line._asdict(), str(line))
 
 
 @cli.command("stop")

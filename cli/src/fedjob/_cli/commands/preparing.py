@@ -69,7 +69,7 @@ def validate_command(file: Path, overrides: tuple[str, ...], cluster: "Cluster |
 
     Exit codes: 0 valid, 2 invalid, with one line for each problem.
     """
-    from fedjob._cli.checks import validate
+    from fedjob._cli.validate import validate
 
     validate(file, overrides, cluster)
 
