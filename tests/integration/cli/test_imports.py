@@ -22,7 +22,6 @@ NEVER = {
     "fastapi",
     "fedjob._flower.app",
     "fedjob._federation.hub",
-    "fedjob._page.data",
     "fedjob_aggregator",
     "kopf",
     "kubernetes",

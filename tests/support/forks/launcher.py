@@ -58,7 +58,6 @@ PRELOADED = (
     "urllib3",
     "fedjob._cli.validate",
     "fedjob._engine.federation",
-    "fedjob._page.data",
     "tests.support.faults.armed",
 )
 READ_ON_IMPORT = ("PYTHON", "NUMBA_", "OMP_", "OPENBLAS_", "MKL_", "NPY_", "LD_", "LC_", "LANG", "TZ", "SSL_", "HF_")

@@ -20,6 +20,7 @@ from fedjob._api.records import Records
 from fedjob._errors import UsageError, file_errors
 from fedjob._local.locations import location, written
 from fedjob._results.inputs import Inputs
+from fedjob._results.report_prediction import report_predictions
 from fedjob_operator._report import document
 from fedjob_operator._report.figures import figures
 from fedjob_operator._report.plain_text import as_plain_text
@@ -182,8 +183,6 @@ class Report:
             rows: A file, a data frame of pandas or Polars, or a list of mappings, with the columns of the terms.
             time: For a Cox model: that one of the study's `times` at which to predict the risk. Default: each of them.
         """
-        from fedjob._results.report_prediction import report_predictions  # noqa: PLC0415 - slow to import
-
         if isinstance(time, bool) or not isinstance(time, Real | None):
             raise UsageError(f"time is {time!r}; give one number, or omit it for all of the study's times")
         with input_file(rows, by_name=True) as file:

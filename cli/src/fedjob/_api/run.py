@@ -22,6 +22,7 @@ from fedjob._api.report import Report
 from fedjob._api.run_view import run_view
 from fedjob._api.waiting import History, wait_for
 from fedjob._cluster.code.config_map import FILES_ANNOTATION
+from fedjob._cluster.edits import resume_job
 from fedjob._cluster.job import ClusterJob
 from fedjob._cluster.logs import followed_logs, pod_logs
 from fedjob._engine.plan import Plan
@@ -331,8 +332,6 @@ class Run:
         if isinstance(source, ClusterJob):
             if options:
                 raise UsageError(f"{', '.join(options)} can only be used for runs on this machine")
-            from fedjob._cluster.edits import resume_job  # noqa: PLC0415 - only for a cluster
-
             resume_job(source, overrides)
             return self.wait() if wait else self
         if overrides or not source.is_running():

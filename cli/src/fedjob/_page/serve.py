@@ -4,22 +4,20 @@ The routes give the page's static files, the JSON that its script polls, and eac
 also reaches a local run here. The base classes have already checked the secret token in the URL.
 """
 
+import webbrowser
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from http import HTTPStatus
 from threading import Thread
-from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
 from fedjob._page.audience import ARRIVING, LAUNCH_SECONDS, Audience
+from fedjob._page.data import JobPage
 from fedjob._page.loopback import PageHandler
 from fedjob._results.source import Source
 from fedjob_operator._report.webpage import POLICY
 from fedjob_protocol._http.loopback import LoopbackServer
-
-if TYPE_CHECKING:
-    from fedjob._page.data import JobPage
 
 
 class PageServer(LoopbackServer):
@@ -39,7 +37,6 @@ class PageServer(LoopbackServer):
 
     def open_in_browser(self) -> None:
         """Open the page in the user's browser, without waiting for it. Even a very short run is then shown."""
-        import webbrowser  # noqa: PLC0415 - only for a browser
 
         def launch() -> None:
             if not webbrowser.open(self.url):
@@ -49,10 +46,8 @@ class PageServer(LoopbackServer):
         Thread(target=launch, daemon=True).start()
 
     @cached_property
-    def jobs(self) -> dict[str, "JobPage"]:
+    def jobs(self) -> dict[str, JobPage]:
         """The data of each job, by its number."""
-        from fedjob._page.data import JobPage  # noqa: PLC0415 - slow, and the page of most runs is never opened
-
         return {str(number): JobPage(source) for number, source in enumerate(self._sources)}
 
 
