@@ -115,6 +115,8 @@ class TorchTrainer(Adapted):
     """The mode of each layer after the constructor; ``None`` until `__end_construction`."""
     __halves: Mapping[str, str] | None = None
     """The tensors that were in 16 bits after the last call. The client may download them in that type."""
+    __input_type: Any = None
+    """The type of the parameters during the default `fit`. An instance has it only then, so no state contains it."""
     BOOKKEEPING: Final = frozenset(
         {"context", "device", "device_problem", "model", "num_test_examples"}
         | {f"_TorchTrainer__{name}" for name in ("initial", "buffers", "first_modes", "write_marks", "fates", "halves")}
@@ -272,7 +274,7 @@ class TorchTrainer(Adapted):
         stepper = Stepper(self.__new_optimizer(parameters, config), parameters, self.device, config)
         sums = Means()
         skipped = 0
-        with self.__default_loop(stepper, config) as loop:
+        with self.__default_loop(stepper, config) as loop, self.__fixed_input_type():
             loop.meter = meter
             for epoch, loader in enumerate(passes, 1):
                 previous_count = sums.count
@@ -452,8 +454,19 @@ class TorchTrainer(Adapted):
 
     def __in_own_type(self, x: Any) -> Any:
         """Convert floating-point inputs to the type of the parameters; integers are indices of embeddings."""
-        kind = next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
-        return x.to(kind) if x.is_floating_point() else x
+        return x.to(self.__input_type or self.__parameter_type()) if x.is_floating_point() else x
+
+    def __parameter_type(self) -> Any:
+        return next((item.dtype for item in self.model.parameters() if item.is_floating_point()), torch.float32)
+
+    @contextmanager
+    def __fixed_input_type(self) -> Iterator[None]:
+        """Spare each batch the search of the module. A user's own loop may change the type, so it does not get this."""
+        self.__input_type = self.__parameter_type()
+        try:
+            yield
+        finally:
+            del self.__input_type
 
     def __epoch_size(self, loader: Any) -> int | None:
         """Return the number of examples in a whole epoch, if the loader tells it."""
