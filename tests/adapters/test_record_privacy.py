@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._differential.errors import UnsupportedError
-from fedjob_client._differential.pytorch import Examples
+from fedjob_client._differential.pytorch import Examples, uncompiled
 from tests.support.repository import ROOT
 from tests.support.runs import fedjob
 from tests.unit.client.differential.jobs import arrays_of, base_of, privacy, private_config, started, train_once
@@ -64,7 +64,7 @@ def test_equal_seeds_give_independent_noise_on_all_trained_tensors_and_no_others
 
 def moves(state):
     examples, others = Examples(a_job("WithBadRows", state).trainer), list(range(8))
-    with examples.hooked():
+    with uncompiled():
         without = examples.clipped_sum(np.array(others), 0.5)
         return [np.linalg.norm(examples.clipped_sum(np.array([*others, row]), 0.5) - without) for row in (10, 11, 12)]
 

@@ -8,8 +8,8 @@ import torch
 from torch import nn
 from torch.utils.data import DataLoader, Subset
 
+from fedjob_client._tasks.evaluations import held_out_examples
 from fedjob_client._training.description import described
-from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.training import _watched_training, evaluated
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch import TorchTrainer

@@ -11,6 +11,7 @@ from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._program.service import load_job
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.vectorized_round import GroupWork
 from fedjob_client._tasks.work import RoundWork
@@ -31,7 +32,7 @@ def process(config, folder=None):
     """Load a host, or a single client if the config has no ``hosts``."""
     with mock.patch.dict(os.environ):
         settings = Settings(state_dir=folder)
-        return Turns(HostedClients(config, settings) if config.hosts else load_job(config, settings), None)
+        return Turns(HostedClients(config, settings) if config.hosts else load_job(config, settings), None, Worker())
 
 
 def updates(turns, base, training, *, clients=None, number=1, **model):

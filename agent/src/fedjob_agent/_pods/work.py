@@ -15,7 +15,7 @@ from fedjob_agent._pods.failures import invalid_answer
 from fedjob_agent._pods.training_pod import TrainingPod
 from fedjob_client._baseline.kept import KeptRound, rounds_of
 from fedjob_client._differential.budget import Receipt
-from fedjob_client._differential.records import NoisyUpdate
+from fedjob_client._differential.records import with_receipt
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome
 from fedjob_client._pods.pod_job import NOWHERE
@@ -74,14 +74,7 @@ class PodRound(RoundWork):
             return replace(update, report=report)
         if (receipt := receipts.get(update.examples)) is None:
             raise invalid_answer("it has not charged its training to the privacy budget")
-        return NoisyUpdate(
-            blocks=update.blocks,
-            size=update.size,
-            digest=update.digest,
-            examples=update.examples,
-            report=report.model_copy(update={"spending": receipt.spending}),
-            proof=receipt.proof,
-        )
+        return with_receipt(replace(update, report=report), receipt)
 
     def _initial(self, job: Loaded, task: StepTask, given: LoadedModel | None) -> EncodedUpdate:
         preparation = first_preparation(job.trainer, given, task.preparation)

@@ -73,6 +73,6 @@ def test_an_evaluation_is_held_to_the_values_too(client, batch_size, problem):
 
 
 def test_a_job_without_the_values_has_the_context_of_release_0_4():
-    job = SecureJob(config=a_config(), party=None, clients=None, site=None, note=None)
+    job = SecureJob(config=a_config(), party=None, site=None, note=None)
     released = "sha256:f6fa4a2d88cf3d060ec41c759892f386757543d7b082f04695fb312619d5b61c"
     assert job.context("Update", 1, TrainingConfig(epochs=2)) == released

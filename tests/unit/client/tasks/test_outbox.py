@@ -5,16 +5,11 @@ import pytest
 
 from fedjob_client._tasks.delivery import outbox as module
 from fedjob_client._tasks.delivery.outbox import Outbox
-from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._training.encoding import encode_update
-from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.accumulator import Accumulator
-from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 
 RULE = SumRule(scale_bits=0, weighting="Uniform", participants=4)
-TENSORS = TensorSchema.of_arrays({"w": np.zeros(1, np.float32)})
-FAILURE = TrainerFailed(reason=Reason.TRAINER_ERROR, message="no")
 
 
 def update(value):
@@ -24,7 +19,7 @@ def update(value):
 def train(outbox, *clients):
     """Each client has a decimal digit of the sum."""
     for client in clients:
-        outbox.add(client, update(10**client), TENSORS)
+        outbox.add(client, update(10**client))
 
 
 def an_outbox(*trained, rule=RULE):
@@ -58,7 +53,6 @@ def test_another_attempt_gets_all_sums_as_one_and_trains_only_those_that_failed(
     train(outbox, 1)
     outbox.seal()
     train(outbox, 2)
-    outbox.add(3, FAILURE, TENSORS)
     outbox.direct(range(4), RULE)
     assert (sealed(outbox), list(outbox.missing), outbox.singles) == (([0, 1, 2], 111), [3], {})
 
@@ -82,11 +76,10 @@ def test_clients_that_an_earlier_process_settled_spoil_their_sums():
     assert sealed(outbox) == ([1, 3], 1010)
 
 
-def test_failures_and_updates_that_exceed_the_sums_go_alone():
+def test_updates_that_exceed_the_sums_go_alone():
     outbox = an_outbox(0)
-    outbox.add(1, update(1e30), TENSORS)
-    outbox.add(2, FAILURE, TENSORS)
-    assert (sealed(outbox), list(outbox.singles)) == (([0], 1), [1, 2])
+    outbox.add(1, update(1e30))
+    assert (sealed(outbox), list(outbox.singles)) == (([0], 1), [1])
 
 
 def test_an_update_that_is_folded_in_part_never_leaves_the_host(monkeypatch):
@@ -100,7 +93,7 @@ def test_an_update_that_is_folded_in_part_never_leaves_the_host(monkeypatch):
         patch.setattr(Accumulator, "fold", interrupted)
         with pytest.raises(MemoryError):
             train(outbox, 1)
-    outbox.add(1, FAILURE, TENSORS)
+    del outbox.missing[1]  # its delivery reports it as failed
     train(outbox, *outbox.missing)
     assert sealed(outbox) == ([0, 2, 3], 1101)
 
@@ -134,7 +127,7 @@ def test_a_stack_adds_the_same_integers_and_entries_as_single_updates(size, clip
     assert list(together.missing) == [3, 4, 5]
     for outbox in (single, together):
         for client, each in updates.items():
-            outbox.add(client, each, TENSORS)
+            outbox.add(client, each)
     assert together.open.entries == single.open.entries
     assert together.open.accumulator.sums.tobytes() == single.open.accumulator.sums.tobytes()
     assert list(together.singles) == list(single.singles) == [3, 4, 5]

@@ -12,7 +12,7 @@ import copy
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any, Final
 
@@ -44,6 +44,12 @@ _log = logging.getLogger(__name__)
 def refusal(trainer: TorchTrainer, problem: str) -> UnsupportedError:
     """Return the error for a trainer that noise cannot protect."""
     return UnsupportedError(f"privacy.differential: with unit Record, {type(trainer).__name__} is refused: {problem}")
+
+
+def uncompiled() -> AbstractContextManager[Any]:
+    """Return a context in which compiled modules run as plain Python, so that their operations can be intercepted."""
+    stance: AbstractContextManager[Any] = torch.compiler.set_stance("force_eager")
+    return stance
 
 
 class Examples:
@@ -86,16 +92,6 @@ class Examples:
             raise refusal(trainer, f"{problem}, with a data set that has a length, and without a sampler")
         self.count = len(loader.dataset)
         self._batch_size = min(batch_size, self.count)
-
-    @contextmanager
-    def hooked(self) -> Iterator[None]:
-        """Run a compiled module as plain Python for a while, so that its operations can be intercepted."""
-        with torch.compiler.set_stance("force_eager"):
-            yield
-
-    def gradients(self, rows: Sequence[int]) -> Any:
-        """Return one row of float64 for each example. Call it while the module is `hooked`."""
-        return torch.cat([single(self._trainer, self._objective, self.batch(row)).values for row in rows])
 
     def batch(self, row: int) -> Any:
         """Return an example as a batch of its own."""
@@ -202,12 +198,7 @@ def check_unchanged(trainer: TorchTrainer, before: Mapping[str, Fingerprint]) ->
 
 
 def train_torch(
-    trainer: TorchTrainer,
-    params: Params,
-    config: TrainConfig,
-    begin: Callable[[int], Mechanism],
-    *,
-    method: Method | None = None,
+    trainer: TorchTrainer, method: Method, params: Params, config: TrainConfig, begin: Callable[[int], Mechanism]
 ) -> Update:
     """Train a module. ``begin`` charges the training for a number of examples, once the settings are checked."""
 
@@ -216,7 +207,7 @@ def train_torch(
         before = fixed_tensors(trainer.model)
         optimizer = trainer.make_optimizer(examples.parameters, config)
         sizes = [item.numel() for item in examples.parameters]
-        with examples.hooked(), np.errstate(invalid="ignore", over="ignore"):
+        with uncompiled(), np.errstate(invalid="ignore", over="ignore"):
             for gradient in examples.noisy_gradients(begin):
                 for parameter, part in zip(examples.parameters, torch.from_numpy(gradient).split(sizes), strict=True):
                     parameter.grad = part.reshape(parameter.shape).to(parameter)

@@ -17,8 +17,8 @@ import torch
 from fedjob_client._differential.comparison import GradientCheck, Method, MismatchError, relative_error
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.failures import attempt
-from fedjob_client._differential.gradients import leaves
-from fedjob_client._differential.pytorch import Examples, check_unchanged, fixed_tensors, refusal
+from fedjob_client._differential.gradients import leaves, trainable
+from fedjob_client._differential.pytorch import Examples, check_unchanged, fixed_tensors, refusal, uncompiled
 from fedjob_client._differential.synthetic import with_made_up_data
 from fedjob_client._gpu import named
 from fedjob_client.data.dataset import seed_everything
@@ -49,7 +49,7 @@ def check_module(trainer: TorchTrainer) -> None:
             raise refusal(trainer, f"{name} is a BatchNorm, which mixes the examples; use GroupNorm or LayerNorm")
         if isinstance(layer, torch.nn.Embedding | torch.nn.EmbeddingBag) and layer.max_norm is not None:
             raise refusal(trainer, f"{name} has max_norm, which changes the rows that examples use; remove it")
-    trained = [item for item in trainer.model.parameters() if item.requires_grad]
+    trained = trainable(trainer)
     if not trained or any(item.is_complex() for item in trained):
         raise refusal(trainer, "it needs trainable parameters, and none may be complex")
 
@@ -117,7 +117,7 @@ def _experiment(context: ClientContext, make: Callable[[ClientContext], TorchTra
     before = fixed_tensors(trainer.model)
     if not examples.count:
         return Method()
-    with examples.hooked():  # without torch.compile
+    with uncompiled():
         try:
             method = GradientCheck(trainer, examples.loader).method()
         except MismatchError as error:

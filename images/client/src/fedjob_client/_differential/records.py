@@ -8,6 +8,7 @@ and the noise of one training, and so determines its cost.
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._differential.support import Loop
 from fedjob_client._policy.outgoing import Proof
@@ -21,6 +22,18 @@ class NoisyUpdate(EncodedUpdate):
     """An update whose training was charged to the privacy budgets."""
 
     proof: Proof
+
+
+def with_receipt(update: EncodedUpdate, receipt: Receipt) -> NoisyUpdate:
+    """Return an update that carries the privacy spent so far."""
+    return NoisyUpdate(
+        blocks=update.blocks,
+        size=update.size,
+        digest=update.digest,
+        examples=update.examples,
+        report=update.report.model_copy(update={"spending": receipt.spending}),
+        proof=receipt.proof,
+    )
 
 
 def proof_of(update: EncodedUpdate) -> Proof | None:

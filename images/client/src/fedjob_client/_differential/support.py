@@ -131,4 +131,4 @@ def _torch_loop(context: ClientContext, trainer: Any) -> Loop:
             raise pytorch.refusal(trainer, "make_loader selects examples by their values; select them in the file")
         _methods[id(trainer)] = method
         finalize(trainer, _methods.pop, id(trainer), None)  # a later object may get the same id
-    return partial(pytorch.train_torch, trainer, method=_methods[id(trainer)])
+    return partial(pytorch.train_torch, trainer, _methods[id(trainer)])

@@ -165,9 +165,7 @@ class Service:
         handshake = None
         if party is not None:
             order = self.loaded.context.column_order if self.loaded else None
-            handshake = Handshake(
-                SecureJob(config=asked, party=party, clients=turns, site=site, note=self._note, order=order)
-            )
+            handshake = Handshake(SecureJob(config=asked, party=party, site=site, note=self._note, order=order))
         self._steps = self._new_steps(config, turns, handshake)
 
     def _new_steps(self, config: ClientConfig, turns: Turns, handshake: Handshake | None) -> Steps:

@@ -20,7 +20,6 @@ from fedjob_client._policy.policy import SecureRule, SitePolicy
 from fedjob_client._secure.folder import KEY_FILE, PartyFolder, kept_secret
 from fedjob_client._secure.group_training import common_part
 from fedjob_client._secure.party import Party
-from fedjob_client._tasks.turns import Turns
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._numerics.seeds import training_seed
@@ -41,18 +40,11 @@ class SecureJob:
     config: ClientConfig
     """The job as the operator has sent it, before a site has put in its files."""
     party: Party
-    clients: Turns
     site: SitePolicy
     note: Note
     """Writes a line into the site's audit log."""
     order: ColumnOrder | None = None
     """For ``csv``: the order of the features that the last task had."""
-
-    @property
-    def indices(self) -> range:
-        """The party's clients."""
-        client_count = self.config.hosts or 1
-        return range(self.config.index, self.config.index + client_count)
 
     def context(self, purpose: str, number: int, *task: object) -> str:
         """Return the digest of all that the parties of a sum must agree on."""

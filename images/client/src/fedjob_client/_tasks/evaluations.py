@@ -8,13 +8,15 @@ of all clients, the operator computes the metrics that the pooled data would giv
 import time
 from collections.abc import Mapping
 
+from fedjob_client._adapter import adapter_within
 from fedjob_client._differential.evaluation import check_evaluation
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client._training.held_out import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import evaluate
-from fedjob_client._training.wrappers import personal_of, prepare
+from fedjob_client._training.wrappers import inner_trainer, personal_of, prepare
+from fedjob_client.data.dataset import Dataset
+from fedjob_client.trainer import Trainer
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationState, EvaluationView
 from fedjob_protocol._numerics.scores import pooled_metrics
@@ -45,6 +47,21 @@ def evaluation_of(job: Loaded, *, site: SitePolicy, model: LoadedModel, task: St
         sums=_sums(job, site),
         meaning=meaning,
     )
+
+
+def held_out_examples(trainer: Trainer) -> int | None:
+    """Return the number of examples in the last evaluation, by which the job weights its metrics, if it is known.
+
+    A trainer may state it as ``num_test_examples``, and a `TorchTrainer` counts its test loader. Otherwise it is the
+    size of the test split that the trainer has loaded, if all data sets among its attributes agree on that.
+    """
+    for count in (getattr(trainer, "num_test_examples", None), adapter_within(trainer).test_examples):
+        if count is not None:
+            return int(count)
+    attributes = getattr(inner_trainer(trainer), "__dict__", {})
+    splits = (value.loaded_test for value in attributes.values() if isinstance(value, Dataset))
+    counts = {len(split) for split in splits if split is not None}
+    return counts.pop() if len(counts) == 1 else None
 
 
 def _sums(job: Loaded, site: SitePolicy) -> dict[str, int] | None:

@@ -15,7 +15,7 @@ from typing import Final, cast
 from fedjob_client._differential.budget import Budget, Receipt
 from fedjob_client._differential.clients import clipped, zero_update
 from fedjob_client._differential.mechanism import Mechanism
-from fedjob_client._differential.records import NoisyTrainer, NoisyUpdate
+from fedjob_client._differential.records import NoisyTrainer, with_receipt
 from fedjob_client._differential.support import check_settings, loop_for
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._lifecycle.loaded import Loaded
@@ -171,14 +171,7 @@ def _train_with_noise(
     plain_base = replace(base, preparation=None)  # the table is prepared above, and the noisy trainer has none
     update = train(cast("Trainer", noisy), plain_base, round_number, task, progress)
     (receipt,) = receipts
-    return NoisyUpdate(
-        blocks=update.blocks,
-        size=update.size,
-        digest=update.digest,
-        examples=update.examples,
-        report=update.report.model_copy(update={"spending": receipt.spending}),
-        proof=receipt.proof,
-    )
+    return with_receipt(update, receipt)
 
 
 def _train_clipped(

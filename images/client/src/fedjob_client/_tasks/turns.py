@@ -74,17 +74,10 @@ class Turn:
 class Turns:
     """Calls the trainers of some clients, one at a time. ``termination_log`` names the client meanwhile."""
 
-    def __init__(
-        self,
-        clients: Trainers,
-        termination_log: str | None,
-        *,
-        hides_details: bool = False,
-        worker: Worker | None = None,
-    ) -> None:
+    def __init__(self, clients: Trainers, termination_log: str | None, worker: Worker) -> None:
         self.clients = clients
         self.current: Turn | None = None
-        self.worker = worker or Worker(hides_details=hides_details)
+        self.worker = worker
         self._log_descriptor: int | None = None
         if termination_log:
             with suppress(OSError):  # then only the client's name is missing from a message
@@ -110,21 +103,13 @@ class Turns:
         return await self.worker.run(partial(self.take, client, what, call))
 
     def take(self, client: int, what: str, call: Callable[[], Result]) -> Result | TrainerFailed:
-        """In the worker's thread: return the result of some work for a client, or how it failed."""
+        """In the worker's thread: return the result of some work, or how it failed. A hang counts as the client's."""
         is_host = len(self.clients.indices) > 1
         title = f"client {client}: {what}" if is_host else what
-        return self.worker.guarded(partial(self.watched, client, what, call), title)
-
-    def close(self) -> None:
-        """Refuse all waiting calls."""
-        self.worker.stop_waiting()
-
-    def watched(self, client: int, what: str, call: Callable[[], Result]) -> Result:
-        """In the worker's thread: do some work that counts as a client's if it hangs or is killed."""
         self.current = Turn(client=client, what=what, began=time.monotonic(), thread=threading.get_ident())
         self._note(f"{BUSY_WITH}{client}")
         try:
-            return call()
+            return self.worker.guarded(call, title)
         finally:
             self.current = None
             self._note("")

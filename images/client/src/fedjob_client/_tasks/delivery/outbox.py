@@ -11,9 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from fedjob_client._tasks.delivery.partial_sum import PartialSum
-from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._training.encoding import EncodedUpdate, schema_of
-from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol.aggregator_api import SumRule
 
 SINGLES_BYTES: Final = 128 << 20
@@ -26,7 +24,7 @@ class Outbox:
     def __init__(self) -> None:
         self.missing: dict[int, None] = {}
         """Clients to train, in order."""
-        self.singles: dict[int, EncodedUpdate | TrainerFailed] = {}
+        self.singles: dict[int, EncodedUpdate] = {}
         """Results that wait for a request of their own."""
         self.open: PartialSum | None = None
         """The sum that takes further updates."""
@@ -42,7 +40,7 @@ class Outbox:
         return len(self.singles) > 1 and _bytes(self.singles.values()) > SINGLES_BYTES
 
     def direct(self, clients: Collection[int], rule: SumRule | None) -> None:
-        """Begin a delivery for some clients, in this order. Keep the updates that still serve, and forget failures.
+        """Begin a delivery for some clients, in this order. Keep the updates that still serve.
 
         ``rule`` says how the aggregator weights and rounds updates. Without it, all go as singles.
         """
@@ -59,26 +57,23 @@ class Outbox:
             if has_only_wanted_clients:
                 self.sealed = kept.merge(self.sealed)
 
-        results = {**self._delivered, **self.singles}
+        updates = self._delivered | self.singles
         self._delivered = {}
-        self.singles = {}
-        for client, result in results.items():
-            if client in wanted and isinstance(result, EncodedUpdate):
-                self.singles[client] = result
+        self.singles = {client: update for client, update in updates.items() if client in wanted}
 
         held = set(self.singles)
         if self.sealed is not None:
             held.update(self.sealed.entries)
         self.missing = dict.fromkeys(index for index in clients if index not in held)
 
-    def add(self, client: int, result: EncodedUpdate | TrainerFailed, tensors: TensorSchema | None) -> None:
-        """Take a client's result, if it is still missing. Without ``tensors``, an update stays out of the sum."""
+    def add(self, client: int, update: EncodedUpdate) -> None:
+        """Take a client's update, if it is still missing."""
         if client not in self.missing:
             return
-        if self._rule is not None and tensors is not None and isinstance(result, EncodedUpdate):
-            target = self.open or PartialSum(schema_of(result), self._rule)
+        if self._rule is not None:
+            target = self.open or PartialSum(schema_of(update), self._rule)
             try:
-                is_added = target.add(client, result)
+                is_added = target.add(client, update)
             except MemoryError:  # a part of the update may be in the sum
                 self.open = None
                 self.missing = self.missing | dict.fromkeys(target.entries)
@@ -87,7 +82,7 @@ class Outbox:
                 self.open = target
                 del self.missing[client]
                 return
-        self.singles[client] = result
+        self.singles[client] = update
         del self.missing[client]
 
     def add_stack(self, updates: Mapping[int, EncodedUpdate]) -> None:
@@ -127,13 +122,11 @@ class Outbox:
 
     def single_answered(self, client: int) -> None:
         """Record that the aggregator has answered a single, and keep its update if there is room."""
-        result = self.singles.pop(client)
-        if not isinstance(result, EncodedUpdate):
-            return
+        update = self.singles.pop(client)
         is_first = not self._delivered  # one is kept whatever its size, so a single client never trains again
-        has_room = (len(self._delivered) + 1) * result.size <= SINGLES_BYTES
+        has_room = (len(self._delivered) + 1) * update.size <= SINGLES_BYTES
         if is_first or has_room:
-            self._delivered[client] = result
+            self._delivered[client] = update
 
     def drop_delivered(self) -> None:
         """Forget the results that are kept for another attempt, if they exceed the budget."""
@@ -143,5 +136,5 @@ class Outbox:
             self._delivered_sum = None
 
 
-def _bytes(results: Iterable[EncodedUpdate | TrainerFailed]) -> int:
-    return sum(result.size for result in results if isinstance(result, EncodedUpdate))
+def _bytes(updates: Iterable[EncodedUpdate]) -> int:
+    return sum(update.size for update in updates)

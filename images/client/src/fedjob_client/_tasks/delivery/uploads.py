@@ -22,7 +22,7 @@ from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.transfer_failure import upload_failure
-from fedjob_client._training.encoding import EncodedUpdate, schema_of
+from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_protocol._codes.errors import INVALID_CONTENT, ErrorCode
 from fedjob_protocol._messages.client_api import Destination, TaskState
 from fedjob_protocol._messages.partial_sums import SUM_BYTES
@@ -116,12 +116,11 @@ class SingleUploads(ToAggregator):
 
     @override
     async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
-        self._outbox.add(client, result, tensors=None)
+        self._outbox.add(client, result)
 
     @override
     async def send(self, seconds: float) -> None:
         client, update = next(iter(self._outbox.singles.items()))
-        assert isinstance(update, EncodedUpdate)
         about = replace(self._about, privacy=proof_of(update))
         try:
             await self._transfer.upload(self._target(client), update, seconds=seconds, about=about)
@@ -177,10 +176,6 @@ class PartialSums(SingleUploads):
         are_singles_smaller = update_type is not None and len(clients) * DTYPES[update_type].bytes <= SUM_BYTES
         uses_sums = bool(task.sum_url) and not are_singles_smaller
         self._outbox.direct(clients, task.sum_rule if uses_sums else None)
-
-    @override
-    async def add(self, client: int, result: EncodedUpdate, terms: str | None) -> None:
-        self._outbox.add(client, result, schema_of(result))
 
     @override
     def add_stack(self, results: Mapping[int, EncodedUpdate]) -> None:
