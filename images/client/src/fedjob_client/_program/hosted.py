@@ -3,13 +3,14 @@
 Only the first client is loaded at the start. The examples of the others are counted when the operator asks.
 """
 
+import asyncio
 import logging
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from fedjob_client._host.answers import Answers
 from fedjob_client._host.clients import HostedClients
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.backend import gpu_use, job_backend
@@ -47,8 +48,6 @@ class LoadedHost:
         of_host = {"identity": identity, "takes_guests": config.takes_guests}
         self.info = self.clients.call(config.index, _info).model_copy(update=of_host)
         self._counted: dict[int, ClientCount] = {}
-        self._counts = Answers[ClientCount]()
-        """True if the last count needed no new trainer, and so has left the global random generators unchanged."""
 
     def observe(self, job: Loaded) -> None:
         """Note the device of a client that has trained. Before, it was only expected."""
@@ -56,21 +55,21 @@ class LoadedHost:
             self.info = self.info.model_copy(update=_device(job))
 
     async def count(self, steps: Steps, request: CountRequest, seconds: float) -> dict[int, ClientCount]:
-        """Count examples. A client whose trainer fails announces none; its training will report the failure."""
+        """Return the counts that are ready within some seconds. For thousands of clients, the operator asks again.
 
-        async def ask(client: int) -> ClientCount:
-            if client not in self._counted:
-                following = request.clients[request.clients.index(client) :]
-                await steps.turns.worker.run(partial(self._count_some, steps.turns, following))
-            return self._counted[client]
-
+        A client whose trainer fails announces no examples; its training will report the failure.
+        """
         began = time.monotonic()
         if request.is_ahead and steps.round is not None:  # the counts are not needed yet, so the training goes first
             has_round_ended = await steps.round.wait(seconds)
             if not has_round_ended:
                 return {}
         seconds_left = max(began + seconds - time.monotonic(), 1)
-        return await self._counts.collect(question=None, clients=request.clients, ask=ask, seconds=seconds_left)
+        with suppress(TimeoutError):  # a count that has begun goes on, for the next request
+            async with asyncio.timeout(seconds_left):
+                while uncounted := [client for client in request.clients if client not in self._counted]:
+                    await steps.turns.worker.run(partial(self._count_some, steps.turns, uncounted))
+        return {client: self._counted[client] for client in request.clients if client in self._counted}
 
     def _count_some(self, turns: Turns, clients: Sequence[int]) -> None:
         """Count for as many clients as `COUNTING_SECONDS` allow, but at least for one.
