@@ -8,10 +8,10 @@ import torch
 import urllib3
 from PIL import Image
 
-from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.settings import Settings
 from fedjob_client.torch import TorchTrainer
+from tests.support.hosted import loaded_with
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_config, a_context
 
@@ -32,7 +32,7 @@ async def predicted(trainer, size):
     model = LoadedModel(digest="sha256:aa", round=1, params=trainer.init(7))
     Image.fromarray(PIXELS).save(file := io.BytesIO(), "PNG")
     body, kind = urllib3.encode_multipart_formdata([("file", ("a.png", file.getvalue()))])
-    loaded = Loaded(a_config(data={"name": "own"}), trainer.context, lambda: trainer, model)
+    loaded = loaded_with(a_config(data={"name": "own"}), trainer.context, trainer, model)
     async with serving(Settings(), loaded) as call:
         return (await call("POST", f"/predict?size={size}", body, Content_Type=kind)).json
 

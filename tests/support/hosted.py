@@ -10,6 +10,12 @@ from unittest import mock
 import numpy as np
 
 from fedjob_client._host.clients import HostedClients
+from fedjob_client._lifecycle.generators import FirstStates
+from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.loaded import Loaded
+from fedjob_client._lifecycle.model_signature import MeaningTracker
+from fedjob_client._lifecycle.profile import TrainerProfile
+from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._program.service import load_job
 from fedjob_client._training.training import delta_of
 from fedjob_client.settings import Settings, set_identity
@@ -79,3 +85,10 @@ def assert_same_on_hosts(config: ClientConfig, folder: Path | None) -> None:
 def state_files(folder: Path) -> list[Path]:
     """Return all files below a state directory."""
     return sorted(path for path in folder.rglob("*") if path.is_file())
+
+
+def loaded_with(config: ClientConfig, context: Any, trainer: Any, model: Any) -> Loaded:
+    """Return a job around a trainer that a test has made itself."""
+    keeper = StateKeeper(config.index, TrainerProfile(FirstStates(config.seed)), StateSettings())
+    provenance = ProvenanceTracker(config, config.data, Settings())
+    return Loaded(config, context, lambda: trainer, model, keeper, provenance, MeaningTracker(hides_names=True))

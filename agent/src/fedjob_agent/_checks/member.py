@@ -106,9 +106,8 @@ def _tried(
 
 def _fingerprint_lines(job: Loaded) -> Iterator[str]:
     """Describe the checksums by which the server notices that sites differ in code, classes or base model."""
-    if job.provenance:
-        for part, fingerprint in job.provenance.told.code.items():
-            yield f"sent as the fingerprint of the {part}'s code: {fingerprint}"
+    for part, fingerprint in job.provenance.told.code.items():
+        yield f"sent as the fingerprint of the {part}'s code: {fingerprint}"
     signature = job.meaning.announced(job.trainer)
     if not signature:
         return

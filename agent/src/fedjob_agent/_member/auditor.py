@@ -96,7 +96,7 @@ def _accepted_subject(asked: ClientConfig, loaded: Loaded) -> dict[str, Any]:
     if data.path is not None:
         analysis["file"] = data.path
     analysis.update(policy_of(asked).audited_choices(asked.model, loaded.config.model))
-    if loaded.provenance and loaded.provenance.told.code:  # the fingerprints of the job's code
+    if loaded.provenance.told.code:  # the fingerprints of the job's code
         analysis["code"] = loaded.provenance.told.code
     if loaded.table is not None:
         guard_part().name_columns(subject, asked, loaded.table)

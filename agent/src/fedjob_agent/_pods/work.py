@@ -68,7 +68,7 @@ class PodRound(RoundWork):
             call = replace(call, charge=lambda examples: receipts.update({examples: _charge(job, task, examples)}))
         outcome, payload = _ask(self._pod, job, call)
         update = answers.update_of(job, outcome, payload, model)
-        report = job.provenance.added_to(update.report, task.round) if job.provenance else update.report
+        report = job.provenance.added_to(update.report, task.round)
         report = disclosed(report, job.config.privacy)
         if not has_noise:
             return replace(update, report=report)
@@ -139,10 +139,9 @@ def take_facts(job: Loaded, pod: TrainingPod) -> None:
     facts = pod.facts
     if job.context.column_order and facts.columns:
         job.context.column_order.found = facts.columns
-    if job.provenance:
-        of_code = facts.provenance.model_dump(include={"trainer_fingerprint", "algorithm_fingerprint"})
-        fingerprints = dict.fromkeys(("trainer_fingerprint", "algorithm_fingerprint")) | of_code
-        job.provenance.told = job.provenance.told.model_copy(update=fingerprints)
+    of_code = facts.provenance.model_dump(include={"trainer_fingerprint", "algorithm_fingerprint"})
+    fingerprints = dict.fromkeys(("trainer_fingerprint", "algorithm_fingerprint")) | of_code
+    job.provenance.told = job.provenance.told.model_copy(update=fingerprints)
 
 
 def _without_addresses(task: StepTask) -> StepTask:

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from fedjob_client._lifecycle import states
+from fedjob_client._lifecycle.generators import FirstStates
 from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.state_files import NOTHING
 from fedjob_client._lifecycle.states import InferredState
@@ -19,7 +20,7 @@ class Scan(np.ndarray):
 
 def restored(make, kept=NOTHING):
     trainer = SimpleNamespace(data=SimpleNamespace(seen=[], rows=make(), later=[]))
-    state = InferredState(trainer, TrainerProfile(), is_dropped=False)
+    state = InferredState(trainer, TrainerProfile(FirstStates(0)), is_dropped=False)
     state.restore(kept)
     return trainer.data, state
 

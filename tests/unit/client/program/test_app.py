@@ -27,6 +27,7 @@ from fedjob_protocol._privacy.credentials import PREDICT, credential
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.config import Role
+from tests.support.hosted import loaded_with
 from tests.unit.client.asgi import serving
 from tests.unit.client.builders import a_classification, a_config, a_context, a_regression
 
@@ -37,10 +38,10 @@ def a_job(
     dataset = dataset or a_classification()
     trainer = BuiltinTrainer(model or SoftmaxRegression(), dataset)
     params = params or {"w": np.eye(5, 3, dtype=np.float32), "b": np.zeros(3, dtype=np.float32)}
-    return Loaded(
+    return loaded_with(
         config=a_config(role=role, data={"name": data, "parameters": parameters}),
         context=a_context(role=role, data=data),
-        make=lambda: trainer,
+        trainer=trainer,
         model=LoadedModel(digest="sha256:aa", round=4, params=params),
     )
 

@@ -30,16 +30,15 @@ class HostedClients:
     Args:
         config: The job, as the first client has it.
         settings: The settings of the process.
-        secret: Seeds the global generators that the trainer leaves unseeded. Default: the job's seed.
 
     Raises:
         ClientError: The trainer, the data or the model file cannot be used.
     """
 
-    def __init__(self, config: ClientConfig, settings: Settings, secret: bytes | None = None) -> None:
+    def __init__(self, config: ClientConfig, settings: Settings) -> None:
         self.indices = range(config.index, config.index + (config.hosts or 1))
         self._config_of = lru_cache(MAX_KNOWN_CLIENTS)(config.of_client)
-        self._loader = TrainerLoader(config, settings, SharedData(), secret)
+        self._loader = TrainerLoader(config, settings, SharedData())
         self._residents: dict[int, Loaded] = {}
         """Clients whose state is in no folder, or whose algorithm has a cache. A guest is never among them."""
         self._files_of_start: dict[int, set[Path]] | None = None

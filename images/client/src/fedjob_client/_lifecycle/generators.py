@@ -100,13 +100,13 @@ class FirstStates:
     numbers, and a constructor draws the same ones each time.
 
     Args:
-        secret: Takes the place of a seed that is absent, or that must not be used. Default: a random one.
         seed: The job's seed, which the server knows.
         is_private: The job has differential privacy.
     """
 
-    def __init__(self, secret: bytes | None = None, *, seed: int | None = None, is_private: bool = False) -> None:
-        self._secret = secret or secrets.token_bytes(32)
+    def __init__(self, seed: int, *, is_private: bool = False) -> None:
+        self._secret = secrets.token_bytes(32)
+        """Takes the place of the seed while that must not be used."""
         self._seed = seed
         self._is_private = is_private
         self.after_import = AfterImport()
@@ -203,9 +203,7 @@ class FirstStates:
     def _key(self, *numbers: int) -> bytes:
         """Derive 64 bytes from some numbers, such as a client's index, and from the job's seed or the secret."""
         label = "/".join(map(str, numbers)).encode()
-        if self._seed is None or self.is_secret:
-            return hashlib.blake2b(label, key=self._secret).digest()
-        return hashlib.blake2b(label, key=self._seed.to_bytes(8)).digest()
+        return hashlib.blake2b(label, key=self._secret if self.is_secret else self._seed.to_bytes(8)).digest()
 
 
 def _torch_seed_from(key: bytes) -> int:

@@ -118,8 +118,8 @@ class StateKeeper:
 
     def __init__(self, index: int, profile: TrainerProfile, settings: StateSettings) -> None:
         self._index = index
-        self._profile = profile
-        self._settings = settings
+        self.profile = profile
+        self.settings = settings
         self._memory: dict[Step, Kept] = {}
         """The stored states of a client without a folder."""
         self._seeded: Callable[[], set[str]] = set
@@ -150,7 +150,7 @@ class StateKeeper:
         """The captured state that `store` has to write; ``None`` if the step has changed nothing."""
         self._first_generators: States = {}
         """The global random generators as the constructor has left them."""
-        self._first_transforms = self._profile.first_states.after_import.transforms
+        self._first_transforms = self.profile.first_states.after_import.transforms
         """Likewise the random transforms of MONAI that the trainer's own state does not cover."""
         self._step_transforms = Transforms()
         """The same transforms as the current step has found them."""
@@ -160,16 +160,6 @@ class StateKeeper:
         """`Kept.trained` of the state that the latest step has started from."""
 
     @property
-    def settings(self) -> StateSettings:
-        """The settings for storing the state."""
-        return self._settings
-
-    @property
-    def profile(self) -> TrainerProfile:
-        """The process's knowledge of the trainer's class."""
-        return self._profile
-
-    @property
     def since(self) -> int | None:
         """The round in which the state began, as far as it is known before the current step ends."""
         return self._current.since
@@ -177,9 +167,9 @@ class StateKeeper:
     @property
     def is_disposable(self) -> bool:
         """True if nothing is lost with this object and its trainer."""
-        if self._settings.folder is not None or self._settings.stateless:
+        if self.settings.folder is not None or self.settings.stateless:
             return True
-        if not self._profile.keeps_nothing or self._settings.is_declared:
+        if not self.profile.keeps_nothing or self.settings.is_declared:
             return False
         return not self._has_own_state
 
@@ -189,13 +179,13 @@ class StateKeeper:
         Raises:
             ClientError: The constructor failed, or the state is damaged or does not fit.
         """
-        profile = self._profile
+        profile = self.profile
         self.release()
         trainer = make()
         profile.keeps_nothing = adapter_of(inner_trainer(trainer)).keeps_nothing
         # Without a `state_dict`, the state is inferred from the attributes that a step changes.
         is_inferred = not (profile.keeps_nothing or isinstance(inner_trainer(trainer), Stateful))
-        is_hosted_step = self._settings.is_dropped and self.step is not None
+        is_hosted_step = self.settings.is_dropped and self.step is not None
         is_studied = profile.unstable is not None
         if is_hosted_step and is_inferred and not is_studied:
             # Construct it three times. The second trainer shows which objects all trainers share, and the third
@@ -237,11 +227,11 @@ class StateKeeper:
     def running(self) -> Iterator[None]:
         """Run the trainer's code, and store the state unless that raises."""
         with self._undoing_layers():
-            if self.step is None or self._profile.keeps_nothing:
+            if self.step is None or self.profile.keeps_nothing:
                 yield
                 self.store()
                 return
-            first_states = self._profile.first_states
+            first_states = self.profile.first_states
             seeding = first_states.seeding(self._index, self.step)
             if isinstance(self._state, InferredState):
                 seeding.owner = self._trainer
@@ -259,7 +249,7 @@ class StateKeeper:
 
         Those that were there before stay, since the update of an earlier attempt at this round may have counted.
         """
-        layers = {} if self._settings.layers is None else self._settings.layers
+        layers = {} if self.settings.layers is None else self.settings.layers
         before = set(iter(layers))
         try:
             yield
@@ -271,7 +261,7 @@ class StateKeeper:
     @property
     def can_repeat(self) -> bool:
         """True if a right trainer gives the same update again within `repeating`."""
-        has_secret_transforms = self._profile.first_states.is_secret and "monai" in sys.modules
+        has_secret_transforms = self.profile.first_states.is_secret and "monai" in sys.modules
         return not (privacy_source() or nondeterminism.causes() or has_secret_transforms)
 
     @contextmanager
@@ -299,7 +289,7 @@ class StateKeeper:
     def check(self, mark: StateMark) -> None:
         """Raise `LostError` unless the current step starts from the state that the job knows of, or a later one."""
         since, changed = mark
-        is_old_copy = self._found_round < changed and not self._settings.is_private  # that round depends on the data
+        is_old_copy = self._found_round < changed and not self.settings.is_private  # that round depends on the data
         if self._current.since != since or is_old_copy:
             raise LostError(_LOST, _LOST)
 
@@ -314,26 +304,26 @@ class StateKeeper:
 
     def _write(self, files: StateFiles) -> Step | None:
         """Wait for a disk that fails, since it may soon have room again. A host waits for only one of its clients."""
-        pauses = [] if self._profile.has_failed_write else list(WRITE_PAUSES)
+        pauses = [] if self.profile.has_failed_write else list(WRITE_PAUSES)
         while True:
             try:
                 step = files.leave(self._unwritten)
             except DataError as error:
-                self._profile.has_failed_write = True
+                self.profile.has_failed_write = True
                 if not pauses:
                     raise
                 _log.warning("retrying in %g s: %s", pauses[0], error)
                 time.sleep(pauses.pop(0))
             else:
-                self._profile.has_failed_write = False
+                self.profile.has_failed_write = False
                 return step
 
     def construct(self, make: Callable[[], Trainer]) -> Trainer:
         """Call a constructor with the client's first generators. The argument of `create` does so for a new trainer."""
-        if self._profile.keeps_nothing:
+        if self.profile.keeps_nothing:
             return make()
-        self._profile.free_memory()
-        first_states = self._profile.first_states
+        self.profile.free_memory()
+        first_states = self.profile.first_states
         first_states.reset(self._index)
         seeding = first_states.seeding(self._index)
         imported = first_states.after_import.transforms
@@ -350,9 +340,9 @@ class StateKeeper:
         """Blank out those of a constructor's transforms that an inferred state covers; the others keep their number."""
         if not seeded or isinstance(trainer, Stateful):
             return seeded
-        if not self._settings.is_dropped:  # a host finds them with its first trainer
-            self._profile.find_globals(trainer)
-        snapshot = self._profile.snapshot(trainer)
+        if not self.settings.is_dropped:  # a host finds them with its first trainer
+            self.profile.find_globals(trainer)
+        snapshot = self.profile.snapshot(trainer)
         covered = set(map(id, snapshot.objects())) - set(map(id, snapshot.shared_objects()))
         return [_gone if id(reference()) in covered else reference for reference in seeded]
 
@@ -365,15 +355,15 @@ class StateKeeper:
     @property
     def _has_other_files(self) -> bool:
         """True if a training stores something beside the state file, such as personal layers."""
-        return self._settings.is_declared or self._has_own_state
+        return self.settings.is_declared or self._has_own_state
 
     @property
     def _may_have_state(self) -> bool:
         is_flower_app = adapter_of(self._trainer).has_own_state is not None
-        return self._settings.is_declared or is_flower_app or not self._profile.keeps_nothing
+        return self.settings.is_declared or is_flower_app or not self.profile.keeps_nothing
 
     def _files_for(self, step: Step) -> StateFiles:
-        settings = self._settings
+        settings = self.settings
         if settings.folder and self._may_have_state:
             return StateFiles(settings.folder, step, settings.required_digest)
         return StatesInMemory(self._memory, step)
@@ -389,7 +379,7 @@ class StateKeeper:
         try:
             if self._state is None:
                 self._state = self._new_state()
-                self._first_rates = {} if self._profile.keeps_nothing else rates_in(self._trainer)
+                self._first_rates = {} if self.profile.keeps_nothing else rates_in(self._trainer)
                 self._state.restore(kept)
                 check_rates(kept.rates, self._first_rates, self._trainer)
             elif not self._state.rewind(kept, is_last_capture=files.previous == self._stored_at):
@@ -406,15 +396,15 @@ class StateKeeper:
         return True
 
     def _new_state(self) -> TrainerState:
-        if self._profile.keeps_nothing or not self._settings.has_values:
+        if self.profile.keeps_nothing or not self.settings.has_values:
             return TrainerState()
         if isinstance(self._trainer, Stateful):
-            return ExplicitState(self._trainer, self._profile)
-        return InferredState(self._trainer, self._profile, is_dropped=self._settings.is_dropped)
+            return ExplicitState(self._trainer, self.profile)
+        return InferredState(self._trainer, self.profile, is_dropped=self.settings.is_dropped)
 
     def _uses_generators(self, step: Step | None) -> bool:
         """Return whether a step may depend on the states in which it finds the global generators."""
-        if self._profile.keeps_nothing:
+        if self.profile.keeps_nothing:
             return False
         return not (is_training(step) and seeds_each_training(self._trainer))
 
@@ -422,7 +412,7 @@ class StateKeeper:
         """Set the global generators for a step: to secret states, to a seed of the round, or as they were left."""
         if not self._uses_generators(step):
             return
-        first_states = self._profile.first_states
+        first_states = self.profile.first_states
         if step != INITIAL_STEP and first_states.is_secret and self._is_repeating:
             set_states(self._secret_generators)
         elif step != INITIAL_STEP and first_states.is_secret:
@@ -436,7 +426,7 @@ class StateKeeper:
 
     def _changed_generators(self) -> States:
         """Return the generators that the next step continues. Secret states must not reach the disk."""
-        if self._profile.keeps_nothing or self._profile.first_states.is_secret:
+        if self.profile.keeps_nothing or self.profile.first_states.is_secret:
             return {}
         states = {} if seeds_each_training(self._trainer) else current_states()
         changed = {name: state for name, state in states.items() if state != self._first_generators.get(name)}
@@ -461,10 +451,10 @@ class StateKeeper:
         after = replace(captured or before, generators=generators, since=before.since, trained=before.trained)
         if after.has_values or "cuda" in generators:
             after = replace(after, device=self._state.device, rates=self._first_rates)
-        if self._settings.stateless:
-            self._check_stateless(self._settings.stateless, before, after)
+        if self.settings.stateless:
+            self._check_stateless(self.settings.stateless, before, after)
         elif after.since is None and self._carries_over(before, after):
-            if self._settings.is_temporary:
+            if self.settings.is_temporary:
                 raise not_kept([*after.changed, *after.removed])
             # An evaluation ends its round, so a state that it leaves first affects the next one.
             first_round = round_number + 1 if is_evaluation(self.step) else round_number
@@ -478,30 +468,31 @@ class StateKeeper:
         self._current = replace(after, values=b"")
 
     def _check_stateless(self, declaration: Stateless, before: Kept, after: Kept) -> None:
-        needs_values = after.has_values and not (self._state and self._state.is_dispensable)
-        names = [*after.changed, *after.removed] if needs_values else []
+        names = [*after.changed, *after.removed] if self._needs_values(after) else []
         declaration.check(
             names=["context.state"] if self._has_own_state else names,
             has_drawn=is_training(self.step) and self._has_drawn(before, after),
         )
 
     def _log_changes(self, before: Kept, after: Kept) -> None:
-        if after.has_values and not before.has_values and not self._settings.is_dropped:
+        if after.has_values and not before.has_values and not self.settings.is_dropped:
             _log.info("the trainer keeps %s", shortened([*after.changed, *after.removed], 10))
-        is_member = bool(self._settings.job_digest)
+        is_member = bool(self.settings.job_digest)
         draws_predictably = is_member and is_training(self.step) and self._has_drawn(before, after)
-        if draws_predictably and self._profile.is_first_warning(PUBLIC_NUMBERS):
+        if draws_predictably and self.profile.is_first_warning(PUBLIC_NUMBERS):
             _log.warning(PUBLIC_NUMBERS)
 
     def _carries_over(self, before: Kept, after: Kept) -> bool:
         """Return whether later steps may depend on this one. A generator that a training seeds does not count."""
-        settings = self._settings
+        settings = self.settings
         if settings.is_private and not settings.is_temporary:  # the answer is sent, so it must not depend on the data
             return is_training(self.step) and self._may_have_state
-        needs_values = after.has_values and not (self._state and self._state.is_dispensable)
-        if needs_values or self._has_own_state:
+        if self._needs_values(after) or self._has_own_state:
             return True
         return is_training(self.step) and (settings.is_declared or self._has_drawn(before, after))
+
+    def _needs_values(self, after: Kept) -> bool:
+        return after.has_values and not (self._state and self._state.is_dispensable)
 
     def _has_drawn(self, before: Kept, after: Kept) -> bool:
         """Return whether the step has continued a global generator, instead of seeding it."""

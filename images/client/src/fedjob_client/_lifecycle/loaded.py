@@ -14,10 +14,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from fedjob_client._files.folders import switch_client
 from fedjob_client._lifecycle.generators import current_states, set_states
-from fedjob_client._lifecycle.keeper import StateKeeper, StateSettings
+from fedjob_client._lifecycle.keeper import StateKeeper
 from fedjob_client._lifecycle.model_signature import MeaningTracker
 from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals
-from fedjob_client._lifecycle.profile import TrainerProfile
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
 from fedjob_client._lifecycle.reseeding import reseeded
 from fedjob_client._lifecycle.state_files import Step, is_evaluation
@@ -56,19 +55,19 @@ class Loaded:
         context: ClientContext,
         make: Callable[[], Trainer],
         model: LoadedModel | None,
-        keeper: StateKeeper | None = None,
-        provenance: ProvenanceTracker | None = None,
-        meaning: MeaningTracker | None = None,
+        keeper: StateKeeper,
+        provenance: ProvenanceTracker,
+        meaning: MeaningTracker,
     ) -> None:
         self.config = config
         self.context = context
         self.model = model
         """The job's model file, if it has one."""
-        self.keeper = keeper or StateKeeper(config.index, TrainerProfile(), StateSettings())
+        self.keeper = keeper
         """Restores and stores the trainer's state."""
         self.provenance = provenance
         """Has the fingerprints of the job's data and code."""
-        self.meaning = meaning or MeaningTracker(hides_names=True)
+        self.meaning = meaning
         """Follows how the trainer numbers its classes, and which pretrained weights it has."""
         self.check_preparation: Callable[[Trainer, Preparation], None] = lambda *_: None
         """May refuse the inputs of a model, before any row is converted."""

@@ -78,27 +78,19 @@ class TrainerLoader:
         config: The job, as the first client has it.
         settings: The settings of the process.
         shared_data: Given by a host, which drops each trainer after its call.
-        secret: Replaces the job's seed for the global generators.
 
     Raises:
         ClientError: The data, the trainer or the model file cannot be used.
     """
 
-    def __init__(
-        self,
-        config: ClientConfig,
-        settings: Settings,
-        shared_data: SharedData | None = None,
-        secret: bytes | None = None,
-    ) -> None:
+    def __init__(self, config: ClientConfig, settings: Settings, shared_data: SharedData | None = None) -> None:
         self._settings = settings
         self._shared_data = shared_data
         self._is_host = shared_data is not None
         self._is_member = bool(settings.server_urls)
         self._is_private = bool(config.privacy and config.privacy.differential)
-        self.profile = TrainerProfile(modules=partial(own_modules, config))
-        seed = None if secret else config.seed
-        self.profile.first_states = FirstStates(secret, seed=seed, is_private=self._is_private)
+        first_states = FirstStates(config.seed, is_private=self._is_private)
+        self.profile = TrainerProfile(first_states, modules=partial(own_modules, config))
         self.profile.keeps_nothing = config.trainer is None
         self.bases = BaseCache(self.profile)
         self.hosting_problem: str | None = None
@@ -247,11 +239,8 @@ class TrainerLoader:
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
             job_digest=job_digest(config) if context.is_member else "",
-            is_approved=self._is_approved(),
+            is_approved=mandate_of(self._settings.site) is not None,
         )
-
-    def _is_approved(self) -> bool:
-        return mandate_of(self._settings.site) is not None
 
     def context(self, config: ClientConfig) -> ClientContext:
         """Return a new context of a client."""

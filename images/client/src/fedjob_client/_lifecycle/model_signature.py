@@ -26,6 +26,7 @@ from fedjob_client._training.torch_lookup import (
     torch_trainer_class,
 )
 from fedjob_client._training.wrappers import (
+    inner_if_prepared,
     inner_trainer,
     is_prepared,
     script_of,
@@ -98,7 +99,7 @@ class MeaningTracker:
 
     def _signature(self, trainer: Any, classes: Classes | None) -> Meaning | None:
         meaning = self._read_base(trainer) or Meaning()
-        if classes and not adapter_of(_inner(trainer)).has_personal_output():
+        if classes and not adapter_of(inner_if_prepared(trainer)).has_personal_output():
             numbering = numbering_of(classes, hides_names=self._hides_names)
             meaning = meaning.model_copy(update={"classes": numbering})
         is_empty = not (meaning.classes or meaning.base or meaning.frozen)
@@ -125,7 +126,7 @@ class MeaningTracker:
             loaders += script.observed.numberings
         numberings = _related_numberings(loaders)
 
-        inner = _inner(trainer)
+        inner = inner_if_prepared(trainer)
         trainer_mapping = getattr(inner, "class_to_idx", None)
         declared = as_classes(trainer_mapping)
         if declared is not None and not self._is_from_dataset:
@@ -161,7 +162,7 @@ def check_adapter(trainer: Any) -> None:
     if "peft" in sys.modules:
         states = current_states()  # the check must not change the global random numbers
         try:
-            adapter_of(_inner(trainer)).check_export()
+            adapter_of(inner_if_prepared(trainer)).check_export()
         finally:
             set_states(states)
 
@@ -192,7 +193,7 @@ def _related_numberings(loaders: Sequence[Sequence[Classes]]) -> list[Classes]:
 
 def _ask_for_held_out(trainer: Any) -> None:
     """Let a `TorchTrainer` create its test loader, so that the loader's classes are seen."""
-    inner = _inner(trainer)
+    inner = inner_if_prepared(trainer)
     if not is_torch_trainer(inner):
         return
     base = torch_trainer_class()
@@ -200,11 +201,6 @@ def _ask_for_held_out(trainer: Any) -> None:
     if kind.evaluate is base.evaluate and kind.make_loader is not base.make_loader:
         with suppress(Exception):  # the first evaluation reports it
             inner.make_loader("test", 1, sys.modules["torch"].Generator())
-
-
-def _inner(trainer: Any) -> Any:
-    """Return the user's trainer; ``None`` while it waits for the job's survey of the sites' data."""
-    return inner_trainer(trainer) if is_prepared(trainer) else None
 
 
 def _pairs(classes: Classes) -> Iterable[tuple[int, str]]:

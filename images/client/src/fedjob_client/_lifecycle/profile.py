@@ -34,13 +34,12 @@ class TrainerProfile:
     """Facts about the trainer's class that a process learns once, for all its clients.
 
     Args:
-        secret: Seeds the global random generators. Default: a random one.
+        first_states: Sets the global random generators before each constructor.
         modules: Returns the user's modules besides those that define the class.
     """
 
-    def __init__(self, secret: bytes | None = None, modules: Callable[[], Iterable[ModuleType]] = tuple) -> None:
-        self.first_states = FirstStates(secret)
-        """Sets the global random generators before each constructor."""
+    def __init__(self, first_states: FirstStates, modules: Callable[[], Iterable[ModuleType]] = tuple) -> None:
+        self.first_states = first_states
         self.keeps_nothing = False
         """True if the trainer is one of ours, whose attributes need no inspection."""
         self.unstable: frozenset[str] | None = None

@@ -29,7 +29,6 @@ from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
 from fedjob_protocol._federation.jobs import JobFile
-from fedjob_protocol._records.provenance import Provenance
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol.config import ClientConfig, DataConfig
@@ -161,7 +160,7 @@ def _facts_of(job: Loaded) -> PodFacts:
             "backend": trainer_backend(trainer),
             "columns": order.found if order else None,
             "meaning": job.meaning.announced(trainer),
-            "provenance": job.provenance.told if job.provenance else Provenance(),
+            "provenance": job.provenance.told,
             "halves": adapter.halves if adapter.only_reads else {},
             "only_reads": adapter.only_reads,
         }

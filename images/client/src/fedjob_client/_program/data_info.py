@@ -31,7 +31,7 @@ def data_info(loaded: Loaded) -> dict[str, Any]:
     fields["examples"] = announced_examples(trainer)
     table = table_of(trainer)
     is_simulated = config.data.partition is not None  # the labels of a client's own data are never counted here
-    digest = loaded.provenance.rows_digest(config) if loaded.provenance else None
+    digest = loaded.provenance.rows_digest(config)
     fields["rows_digest"] = digest if digest and _has_comparable_rows(trainer) else None
     fields["has_table"] = table is not None
     if is_simulated and config.privacy is None and isinstance(trainer, BuiltinTrainer):

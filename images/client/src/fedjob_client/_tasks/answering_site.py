@@ -110,9 +110,7 @@ class AnsweringSite:
         return evaluate_for(self.job, self.policy, self.task, self.model)
 
     def _with_provenance(self, summary: SiteSummary) -> SiteSummary:
-        """Add the fingerprints of the client's data and code, if it has taken any."""
-        if not self.job.provenance:
-            return summary
+        """Add the fingerprints of the client's data and code."""
         return summary.model_copy(update={"provenance": self.job.provenance.told})
 
     def _table(self) -> SurveyedTrainer:

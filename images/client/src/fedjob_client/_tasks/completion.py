@@ -53,8 +53,7 @@ def completion(
             report = report.model_copy(update={"state_since": state.since, "state_rounds": state.rounds})
         if meaning:
             report = report.model_copy(update={"meaning": meaning})
-        if provenance:
-            report = provenance.added_to(report, number)
+        report = provenance.added_to(report, number)
         unread = (*unread_data_settings, *(report.unread or ())) if update.examples else ()
         if privacy and privacy.differential:  # others would show the branches that a right trainer has taken
             unread = tuple(name for name in unread if name in must_read)

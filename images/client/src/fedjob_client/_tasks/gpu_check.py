@@ -6,7 +6,7 @@ Some trainers show that only when they train, so the check runs at the start and
 from typing import Final
 
 from fedjob_client._gpu import cuda_available
-from fedjob_client._training.wrappers import inner_trainer, is_prepared
+from fedjob_client._training.wrappers import inner_if_prepared
 from fedjob_client.errors import GpuUnavailableError
 from fedjob_client.trainer import Trainer
 from fedjob_protocol._runtime.gpu_driver import may_have_gpus
@@ -24,7 +24,7 @@ def check_gpu_use(device: Device, trainer: Trainer) -> None:
 
 def cpu_cause(trainer: Trainer) -> str | None:
     """Return why a trainer computes on the CPU; ``None`` if it may use a GPU, such as one that does not tell."""
-    inner = inner_trainer(trainer) if is_prepared(trainer) else None
+    inner = inner_if_prepared(trainer)
     backend = getattr(inner, "backend", None)
     if backend == "gpu":
         return None

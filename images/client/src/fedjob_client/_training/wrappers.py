@@ -51,6 +51,11 @@ def inner_trainer(trainer: Trainer) -> Any:
     return trainer.inner if isinstance(trainer, Personal) else trainer
 
 
+def inner_if_prepared(trainer: Trainer) -> Any:
+    """Return the `inner_trainer`; ``None`` while it waits for the survey."""
+    return inner_trainer(trainer) if is_prepared(trainer) else None
+
+
 def script_of(trainer: Trainer | None) -> ScriptTrainer | None:
     """Return the trainer that runs the job's script, if it has one. A script never has a table."""
     inner: object = trainer.inner if isinstance(trainer, Personal) else trainer
