@@ -3,7 +3,8 @@
 import numpy as np
 
 from fedjob_client._checks.shares import survey
-from fedjob_client._datasets.registry import load_dataset, load_owners
+from fedjob_client._datasets import digits
+from fedjob_client._datasets.registry import load_dataset
 from fedjob_protocol._messages.client_api import SurveyedClient, SurveyRequest
 from fedjob_protocol.config import DataConfig
 
@@ -47,8 +48,7 @@ def test_groups_with_data_of_their_own_and_values_are_counted_too(tmp_path):
 
 def test_a_data_set_that_is_divided_is_read_once(monkeypatch):
     reads = []
-    monkeypatch.setattr(
-        "fedjob_client._checks.shares.load_owners", lambda *a, **k: reads.append(1) or load_owners(*a, **k)
-    )
+    read_digits = digits.read_digits
+    monkeypatch.setattr(digits, "read_digits", lambda: reads.append(1) or read_digits())
     survey(asked(*({"name": "digits", "partition": part(index, 50, scheme="IID")} for index in range(50))))
     assert len(reads) == 1

@@ -54,7 +54,7 @@ def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Or
     first_training = (1, 0)  # round 1, before its evaluation
     for client in clients:
         try:
-            work = partial(_digest, pair.base, pair.trainings[client])
+            work = partial(trained_digest, pair.base, pair.trainings[client], 1)
             digest = host.call(client, work, step=first_training, preparation=pair.preparation)
             outcomes[client] = Outcome(digest=digest)
         except Exception as error:  # noqa: BLE001 - the trainer's own
@@ -63,10 +63,10 @@ def train_in_order(pair: Pair, clients: tuple[int, ...], *, watches: bool) -> Or
     return Order(outcomes=outcomes, changed=changed)
 
 
-def _digest(base: Params, training: TrainingConfig, job: Loaded) -> str:
-    """Train, and return a digest of all that enters the model. Metrics are left out, since they may hold times."""
+def trained_digest(base: Params, training: TrainingConfig, number: int, job: Loaded) -> str:
+    """Train a round, and return a digest of all that enters the model. That excludes metrics, which may hold times."""
     params = {name: array.copy() for name, array in base.items()}
-    update = trained(job.trainer, params, TrainConfig(**dict(training), round=1))
+    update = trained(job.trainer, params, TrainConfig(**dict(training), round=number))
     return _update_digest(delta_of(update, base), update.num_examples)
 
 

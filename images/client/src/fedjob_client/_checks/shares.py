@@ -8,9 +8,9 @@ import sys
 
 import numpy as np
 
-from fedjob_client._datasets.registry import load_labels, load_owners
+from fedjob_client._datasets.registry import load_dataset
+from fedjob_client._datasets.shared import SharedData
 from fedjob_client._lifecycle.workload import data_part
-from fedjob_client.data.dataset import Array
 from fedjob_client.errors import ClientError
 from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyRequest
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
@@ -18,8 +18,7 @@ from fedjob_protocol._tables.summary import SURVEYED, TABLE
 
 def survey(request: SurveyRequest) -> Survey:
     """Count the training examples of every client by class. A divided data set is read only once."""
-    # By data set and partition: all labels, the number of classes, and the part that owns each example.
-    divided: dict[str, tuple[Array, int | None, Array]] = {}
+    shared = SharedData()
     has_tables = any(client.data.name in SURVEYED for client in request.clients)
     tables = data_part(TABLE).training_labels(request) if has_tables else {}
     shares: list[ClientShare] = []
@@ -27,14 +26,10 @@ def survey(request: SurveyRequest) -> Survey:
         data = client.data
         if data.name in SURVEYED:  # a table, images or texts
             labels, num_classes = tables[client.index]
-        elif data.partition is None:
-            labels, num_classes = load_labels(data, seed=request.seed, index=client.index)
         else:
-            key = data.model_dump_json(exclude={"partition": {"index"}})
-            if key not in divided:
-                divided[key] = load_owners(data, seed=request.seed, index=client.index)
-            labels, num_classes, owner = divided[key]
-            labels = labels[owner == data.partition.index]
+            dataset = load_dataset(data, seed=request.seed, index=client.index, shared=shared)
+            labels = dataset.train.y
+            num_classes = dataset.num_classes
         counts = None
         if num_classes is not None:
             counts = tuple(int(count) for count in np.bincount(labels, minlength=num_classes))

@@ -115,20 +115,15 @@ def _try(config: ClientConfig, training: TrainingConfig, options: TrialOptions) 
         trial = run_steps(in_copy(config), training, options.model_copy(update=moved))
     results = trial.results
     has_trained = bool(trial.base)
-    if check and orders and has_trained:
-        warning = _check_leaks(orders, check, trial, began)
-        if warning:
-            results["warning"] = warning
-    warnings = results.get("warning", "").splitlines()
+    if check and orders and has_trained and (warning := _check_leaks(orders, check, trial, began)):
+        results["warning"] = warning
     if results.get("constants") and options.neighbour:
         from fedjob_client._checks.script_model import check_buffers  # noqa: PLC0415 - imports NumPy
 
         with trial_folder(options.neighbour):
             check_buffers(in_copy(options.neighbour), trial.base, training)
-    if warnings:
-        results["warning"] = "\n".join(warnings)
-    for line in warnings:
-        print(f"warning: {line}", file=sys.stderr)
+    if "warning" in results:
+        print(f"warning: {results['warning']}", file=sys.stderr)
     return results
 
 

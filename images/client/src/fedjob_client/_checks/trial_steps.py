@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from fedjob_client._checks.first_round import first_round
 from fedjob_client._checks.groups import tell_gain
-from fedjob_client._checks.pair import _update_digest
+from fedjob_client._checks.pair import _update_digest, trained_digest
 from fedjob_client._checks.script_model import check_script
 from fedjob_client._checks.script_restart import after_update
 from fedjob_client._datasets.partition import FewHeldOutError
@@ -154,11 +154,6 @@ def _call_trainer(
 def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watches_globals: bool) -> None:
     """Refuse a state in globals, and a ``state_dict`` from which a new trainer continues differently."""
 
-    def second_update(job: Loaded) -> str:
-        params = {name: array.copy() for name, array in base.items()}
-        update = trained(job.trainer, params, TrainConfig(**dict(training), round=2))
-        return _update_digest(delta_of(update, base), update.num_examples)
-
     def watched() -> WatchedTraining:
         with watching_globals(own_modules(job.config)) as second:
             second.digest = call()
@@ -168,6 +163,7 @@ def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watch
         job.discard_trainer()
         return call()
 
+    second_update = partial(trained_digest, base, training, 2)
     call = partial(job.call, job.config.index, second_update, step=(2, 0), preparation=job.preparation)
     is_stateful = isinstance(job.inner, Stateful)
     if is_stateful and call() != (after_restart := restarted()) and after_restart == restarted():

@@ -147,28 +147,6 @@ def _patient_owners(source: Source, config: DataConfig, results: Results) -> tup
     return group_owners(train, test, config.partition)
 
 
-def load_labels(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None]:
-    """Return labels or values of all training examples, limited but not divided, and the number of classes."""
-    source = _source(config, seed, index)
-    labels = source.train().y
-    return labels[limited(len(labels), config.max_train_samples)], source.count_classes()
-
-
-def load_owners(config: DataConfig, *, seed: int, index: int) -> tuple[Array, int | None, Array]:
-    """Return the same as `load_labels` for a data set with a partition, and the part of each example."""
-    assert config.partition is not None
-    source = _source(config, seed, index)
-    train = source.train()
-    rows = limited(len(train), config.max_train_samples)
-    labels = train.y[rows]
-    classes = source.count_classes()
-    if _divides_by_patient(train, config.partition):
-        train_owners, _ = _patient_owners(source, config, Results())
-    else:
-        train_owners = owners(labels, config.partition, train.users_of(rows))
-    return labels, classes, train_owners
-
-
 def _source(config: DataConfig, seed: int, index: int) -> Source:
     if config.name not in DATA_SETS:
         raise DataError(f"data.name: {config.name!r} is not known; known: {', '.join(DATA_SETS)}")
