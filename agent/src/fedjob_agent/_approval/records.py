@@ -22,11 +22,11 @@ from fedjob_agent._state.folder import (
     reporting_write_errors,
     write_record,
 )
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.mandate import STATE_PREFIX, Mandate
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._codes.errors import quote, shortened
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._federation.jobs import Decision, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice

@@ -17,12 +17,12 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob_agent._hub.proxies import proxies_for
 from fedjob_agent._state.folder import Enrolment
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.certificate_dates import remedy_for_dates
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_client.settings import Settings
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ProblemDetails, Refusal, quote
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._http.authority import server_context
 from fedjob_protocol._http.proxies import Proxy
 from fedjob_protocol._runtime.process import utc_now

@@ -13,12 +13,12 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.job_policy import JobPolicy, under_mandate
 from fedjob_client._policy.mandate import MANDATE_VARIABLE, Mandate
 from fedjob_client._policy.policy import SiteData
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_client.settings import Settings
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol._storage.object_urls import TEST_PATHS, url_parts
 

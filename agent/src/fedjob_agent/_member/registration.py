@@ -21,13 +21,13 @@ from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, stop_aft
 
 from fedjob_agent._member.answers import undelivered
 from fedjob_agent._member.service import MemberService
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.locks import first_value
 from fedjob_client._policy.outgoing import Outgoing
 from fedjob_client._tasks.machine import pause_seconds
 from fedjob_client._tasks.transfer.aggregator import TransferError
 from fedjob_protocol._codes.errors import ErrorCode, quote
 from fedjob_protocol._codes.routes import ANSWER_PATH, CLIENT_PULSE_PATH, CLIENTS_PATH, REGISTER_PATH, TOKEN_HEADER
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.routes import PASS_VARIABLE, SITE_HEADER
 from fedjob_protocol._messages.registration import (
     LOST_SECONDS,

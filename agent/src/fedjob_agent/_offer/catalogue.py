@@ -10,13 +10,13 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.columns import column_terms
 from fedjob_client._policy.examples import class_names
 from fedjob_client._policy.offers import declared_format, has_examples, is_built_in
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.terms import allows_site_estimates
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.catalogue import ApprovalMode, OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._policy.method_rules import implied_algorithms
 from fedjob_protocol.wire import WORD_PATTERN

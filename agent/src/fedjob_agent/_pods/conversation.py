@@ -8,7 +8,6 @@ from typing import Final
 
 from pydantic import ValidationError
 
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._pods.messages import (
     Cancel,
     Charge,
@@ -30,6 +29,7 @@ from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import Cancelled, ClientError, RefusedError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.routes import protocol_mismatch
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._numerics.tensors import HALVES_KEY, encode_chunks
 from fedjob_protocol._runtime.link import FrameError, Link
 from fedjob_protocol._steps.api import StepTask

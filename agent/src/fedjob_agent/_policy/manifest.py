@@ -15,12 +15,12 @@ from pydantic import Field, ValidationError, model_validator
 
 from fedjob_agent._policy.listed import check_listed
 from fedjob_agent._policy.placement import pods_for
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.job_policy import JobPolicy, with_image
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
 from fedjob_protocol._codes.errors import Refusal
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS

@@ -22,12 +22,13 @@ from typing_extensions import override
 
 from fedjob_agent._policy.data_files import is_absent_path
 from fedjob_client._datasets.database_urls import is_database_url, source_problem
-from fedjob_client._datasets.parameters import describe, read_parameters
+from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.base_list import ListedBase
 from fedjob_client._policy.columns import settled
 from fedjob_client._policy.offers import declared_format, has_examples, is_built_in, is_parquet_folder, parameter_names
 from fedjob_client._policy.policy import BUILT_IN, QueryData, SiteData, SiteFile, SitePolicy, drafted_algorithms
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._codes.validation_errors import describe
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STUDY_FAMILIES
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url, url_parts
 from fedjob_protocol._storage.yaml_files import BoundedLoader, fail_at, read_text, yaml_errors

@@ -18,9 +18,9 @@ from fedjob_agent._projects.verdicts import decision_on
 from fedjob_agent._projects.warnings import other_sites_with_overlap, project_warnings
 from fedjob_agent._projects.workload import cohorts_part
 from fedjob_agent._state.folder import AgentFolder
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._federation.projects import Project, ProjectDecision, ProjectNotice
 from fedjob_protocol._runtime.process import utc_now

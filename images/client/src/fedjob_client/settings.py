@@ -21,11 +21,11 @@ from cyclopts import Parameter
 from cyclopts.types import Directory
 from pydantic import ValidationError
 
-from fedjob_client._datasets.parameters import describe, first_error
 from fedjob_client._policy.job_policy import need_of_agent
 from fedjob_client._policy.policy import NO_SITE, SitePolicy
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.routes import CLIENT_PORT
+from fedjob_protocol._codes.validation_errors import describe, first_error
 from fedjob_protocol._http.authority import server_context
 from fedjob_protocol._http.proxies import Proxy
 from fedjob_protocol._messages.registration import RegisterRequest

@@ -6,10 +6,8 @@ from typing import Any, TypeVar
 from pydantic import ValidationError
 
 from fedjob_client.errors import ClientError
-from fedjob_protocol._codes.validation_errors import describe, first_error
+from fedjob_protocol._codes.validation_errors import describe
 from fedjob_protocol.wire import Message
-
-__all__ = ["describe", "first_error", "read_parameters"]
 
 Settings = TypeVar("Settings", bound=Message)
 

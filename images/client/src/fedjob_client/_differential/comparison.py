@@ -83,9 +83,7 @@ class NoChance(TorchDispatchMode):  # type: ignore[misc, unused-ignore]
         if name == "native_dropout":
             inputs, probability, *_ = args
             return inputs / (1 - probability), torch.ones_like(inputs, dtype=torch.bool)  # a mask that keeps all
-        if (
-            torch.Tag.nondeterministic_seeded in func.tags
-        ):  # fused attention and recurrent layers have their own dropout
+        if torch.Tag.nondeterministic_seeded in func.tags:  # as the dropout in attention and recurrent layers
             names = [item.name for item in func._schema.arguments]  # noqa: SLF001 - PyTorch has no other way
             args = [0.0 if key in {"dropout", "dropout_p"} else item for key, item in zip(names, args, strict=False)]
         result = func(*args, **named)

@@ -10,9 +10,8 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 
-from fedjob_client._differential.class_weights import warn_of_clipping
 from fedjob_client._differential.errors import UnsupportedError
-from fedjob_client._differential.mechanism import Mechanism, clipping_factors
+from fedjob_client._differential.mechanism import Mechanism, clipping_factors, warn_of_clipping
 from fedjob_client._models.linear import LinearRegression
 from fedjob_client._models.logistic import LogisticRegression
 from fedjob_client._models.mlp import Mlp

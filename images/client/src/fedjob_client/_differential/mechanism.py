@@ -7,8 +7,10 @@ noise, since the low bits of floating-point noise can reveal it. It is then divi
 batch. The training loops supply the clipped sums, and step their optimizer with `Mechanism.gradients`.
 """
 
+import logging
 import math
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -25,10 +27,26 @@ GRID_BITS: Final = 24
 ClippedSum: TypeAlias = Callable[[Array, float], Array]
 """Returns the sum of the gradients of some rows as one float64 vector, each clipped to a norm. There may be no rows."""
 
+_log = logging.getLogger(__name__)
+
 
 def clipping_factors(squared_norms: Array, limit: float) -> Array:
     """Return the factor for each example's gradient; 0 if its norm is not finite."""
     return np.where(np.isfinite(squared_norms), limit / np.maximum(np.sqrt(squared_norms), limit), 0.0)
+
+
+@lru_cache(maxsize=16)  # once, not in every round
+def warn_of_clipping(largest: float) -> None:
+    """Warn of unequal weights, of which the ``largest`` multiplies an example's gradient.
+
+    Clipping cuts an enlarged gradient back to ``clipNorm``. Whether that happens depends on the examples, which are
+    secret, so the loops warn whenever the weights differ.
+    """
+    _log.warning(
+        "privacy.differential: clipping can undo class weights; use at least %.3g times the clipNorm that the "
+        "gradients need without weights, and check the recall of rare classes",
+        largest,
+    )
 
 
 def poisson_batch(examples: int, rate: float, source: SecretRandom) -> Array:

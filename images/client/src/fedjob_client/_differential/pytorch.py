@@ -20,13 +20,12 @@ import numpy as np
 import torch
 from torch.utils.data import DataLoader, IterableDataset, RandomSampler, SequentialSampler
 
-from fedjob_client._differential.class_weights import warn_of_clipping
 from fedjob_client._differential.comparison import Method
 from fedjob_client._differential.denominators import SHARE, Denominators
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.failures import attempt
 from fedjob_client._differential.gradients import Gradients, Objective, layout, single, trainable, vectorized
-from fedjob_client._differential.mechanism import Mechanism, clipping_factors
+from fedjob_client._differential.mechanism import Mechanism, clipping_factors, warn_of_clipping
 from fedjob_client.randomness import mark_private
 from fedjob_client.torch._tensors import Fingerprint, fingerprint
 from fedjob_client.torch._trainer import TorchTrainer

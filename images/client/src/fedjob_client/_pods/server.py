@@ -12,7 +12,6 @@ from typing import Final, NoReturn
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._differential.budget import Receipt
 from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._pods.messages import (
@@ -40,6 +39,7 @@ from fedjob_client.errors import Cancelled, public_message, raised_by_user
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._privacy.settings import Spending
 from fedjob_protocol._runtime.link import Link

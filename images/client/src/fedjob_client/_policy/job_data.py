@@ -205,8 +205,7 @@ def _min_cell(site: SitePolicy, name: str) -> int:
     """Return the fewest patients that a class or category of a data set must have; 1 is no limit."""
     if name in site.require.record_privacy:  # the noise hides small groups, and a refusal would tell of them
         return 1
-    limits = site.disclosure
-    return 1 if limits.allow_small_groups else limits.min_cell
+    return site.disclosure.smallest_group
 
 
 def _check_generated_size(data: DataConfig) -> None:

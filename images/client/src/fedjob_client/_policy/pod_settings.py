@@ -10,8 +10,8 @@ from typing import Final
 
 from pydantic import Field, ValidationError
 
-from fedjob_client._datasets.parameters import describe
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._codes.validation_errors import describe
 from fedjob_protocol._runtime.gpu_pods import RESOURCES_PER_GPU
 from fedjob_protocol.wire import FreeForm, Message
 

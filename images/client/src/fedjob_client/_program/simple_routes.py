@@ -12,7 +12,6 @@ from pydantic import ValidationError
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
-from fedjob_client._datasets.parameters import first_error
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._program.lab import Lab, SimpleTrainAnswer, SimpleTrainRequest, predict_simple
 from fedjob_client._program.pictures import listed_files
@@ -31,6 +30,7 @@ from fedjob_client._program.routes import service_of
 from fedjob_client._program.service import Service
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._http.application import (
     OPENAPI_PATH,
     described,
