@@ -16,7 +16,7 @@ from torch.utils.checkpoint import checkpoint
 from torch.utils.data import DataLoader, default_collate
 
 from fedjob_client import randomness
-from fedjob_client._differential.class_weights import warn_of_clipping
+from fedjob_client._differential.mechanism import warn_of_clipping
 from fedjob_client._differential.denominators import Denominators
 from fedjob_client._differential.errors import UnsupportedError
 from fedjob_client._differential.mechanism import Mechanism
