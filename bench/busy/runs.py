@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from fedjob_operator._api.status import FederatedJobStatus
-from fedjob_operator._api.utilization import Utilization
+from fedjob_operator._api.status_rounds import Utilization
 
 TIMEOUT_SECONDS: Final = 600.0
 STOP_SECONDS: Final = 30.0

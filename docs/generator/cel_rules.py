@@ -16,9 +16,9 @@ from fedjob_operator._api.types import DNS_1035, MAX_CLIENTS, PERCENT_PATTERN
 from fedjob_operator._validation.code import DIGEST_RULE, NEEDS_CONTENT, NO_FALLBACK, ONLY_LOCAL, ONLY_ONE_SOURCE
 from fedjob_operator._validation.contradictions import NO_PERSONAL_EVALUATOR, NO_PERSONAL_SERVERS
 from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
-from fedjob_operator._validation.group_training import STEPS_OR_EPOCHS
 from fedjob_operator._validation.privacy import NEEDS_WEIGHTING
 from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, NO_WEIGHT_RATIO, ONLY_FOR_SCRIPTS
+from fedjob_operator._validation.training import STEPS_OR_EPOCHS
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, STRATEGIES, TRAITS

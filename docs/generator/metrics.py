@@ -11,8 +11,8 @@ from fedjob_aggregator._metrics import MetricsRecorder as AggregatorRecorder
 from fedjob_client._tasks.metrics import MetricsRecorder as ClientRecorder
 from fedjob_operator._adapters.metrics import EVENTS, REQUESTS, WRITES, OperatorMetrics
 from fedjob_operator._api.status_models import Metric as Value
+from fedjob_operator._api.status_rounds import Utilization
 from fedjob_operator._api.types import Phase
-from fedjob_operator._api.utilization import Utilization
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from generator.markdown import code, page, table
 

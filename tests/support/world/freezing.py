@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedjob_aggregator._members.pulses import Pulses
-from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_pods import SilentClient
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes import routes
 from fedjob_protocol._messages.pulse import PULSE_SECONDS

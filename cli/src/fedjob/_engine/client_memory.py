@@ -18,7 +18,7 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform
-from fedjob_operator._api.group_training import training_of
+from fedjob_operator._api.resolve import training_of
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config

@@ -25,9 +25,8 @@ from fedjob._manifest.reading import load_manifest
 from fedjob._manifest.requirements import check_requirements
 from fedjob._manifest.traits import with_traits
 from fedjob._observer import inform
-from fedjob_operator._api.group_training import training_of
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import clients_per_round, federation_of, group_size, over_select
+from fedjob_operator._api.resolve import clients_per_round, federation_of, group_size, over_select, training_of
 from fedjob_operator._api.spec import External, FederatedJobSpec
 from fedjob_operator._api.status import resulting_metrics
 from fedjob_operator._api.types import Phase, dump
@@ -37,11 +36,7 @@ from fedjob_operator._core.state.result import resulting_model
 from fedjob_operator._validation.contradictions import spec_problems
 from fedjob_operator._validation.privacy import NEEDS_WEIGHTING, lacks_weighting
 from fedjob_operator._validation.rules import local_notes
-from fedjob_protocol._messages.registration import (
-    REGISTRATION_TOKEN_VARIABLE,
-    SessionSummary,
-    TrainingRequest,
-)
+from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE, SessionSummary, TrainingRequest
 from fedjob_protocol._runtime.process import utc_now
 
 DEFAULT_FOLDER: Final = Path("runs/server")

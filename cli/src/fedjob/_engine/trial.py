@@ -30,11 +30,11 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
-from fedjob_operator._core.diagnostics.scripts import must_train
+from fedjob_operator._core.diagnostics.round_faults import must_train
 from fedjob_operator._core.state.clients import client_group, client_indices, clients_per_pod, indexed_title
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
-from fedjob_operator._validation.vectorize import obstacle
+from fedjob_operator._validation.training import why_not_vectorized
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
@@ -192,8 +192,7 @@ def _host_to_measure(job: FederatedJob, index: int, import_path: str, chosen: Ma
     """
     spec = job.spec
     group = client_group(job, index)
-    # An obstacle is a reason why the job cannot have the setting.
-    if group.external is not None or group.trainer or obstacle(spec):
+    if group.external is not None or group.trainer or why_not_vectorized(spec):
         return None
     clients_per_host = chosen.get(group.name, clients_per_pod(group))
     hosted = min(clients_per_host, group_size(group))

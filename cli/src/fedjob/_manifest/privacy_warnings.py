@@ -6,7 +6,6 @@ round's parties; but sums can still reveal one party if the parties change, or w
 
 from collections.abc import Iterator
 
-from fedjob_operator._api.group_training import unequal_amounts
 from fedjob_operator._api.resolve import (
     clients_per_round,
     group_capacity,
@@ -16,6 +15,7 @@ from fedjob_operator._api.resolve import (
     min_clients,
     num_clients,
     traits,
+    unequal_amounts,
 )
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._core.steps.budget import RESTART_WARNING, settings_of

@@ -16,10 +16,10 @@ from fedjob._local.large_files import content_of
 from fedjob._local.processes import run_module, seconds_with_model
 from fedjob._observer import option
 from fedjob._results.source import Source
+from fedjob_operator._api.stateless import STATE_VOLUME
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.claims import client_claims
-from fedjob_operator._core.state.client_state import STATE_VOLUME
 from fedjob_operator._core.state.clients import client_group, client_name, groups_of, pod_index, site_name
 from fedjob_protocol._codes.errors import Refusal, quote, shortened
 from fedjob_protocol._numerics.tensors import Block, read_header, sha256_of

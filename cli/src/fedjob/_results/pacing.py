@@ -12,12 +12,11 @@ from typing import Final
 
 from fedjob._errors import FedjobError
 from fedjob._results.source import Source, passive
-from fedjob_operator._api.group_training import training_of
-from fedjob_operator._api.resolve import group_size, has_on_demand_pods, is_secure
+from fedjob_operator._api.resolve import group_size, has_on_demand_pods, is_secure, training_of
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import clients_per_pod, groups_of, has_external
-from fedjob_operator._validation.local_steps import why_no_steps, why_no_training
+from fedjob_operator._validation.training import why_no_steps, why_no_training
 from fedjob_protocol._policy.sum_rules import UNEQUAL_TRAINING
 from fedjob_protocol.aggregator_api import Contribution, RoundRecord
 

@@ -18,8 +18,7 @@ from fedjob._errors import DataError
 from fedjob._manifest.reading import with_layout
 from fedjob._observer import inform, warn
 from fedjob._results.partition import count_examples
-from fedjob_operator._api.group_training import training_of
-from fedjob_operator._api.resolve import clients_per_round, over_select
+from fedjob_operator._api.resolve import clients_per_round, over_select, training_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.selection import select

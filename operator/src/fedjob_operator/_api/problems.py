@@ -14,7 +14,6 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 from typing_extensions import override
 
-from fedjob_operator._api.habits import habit_hint
 from fedjob_operator._api.types import CONTROLLER_PATTERN, DNS_1035, QUANTITY_PATTERN, STRATEGY_PATTERN, TRAINER_PATTERN
 from fedjob_protocol.wire import DNS_1123_SUBDOMAIN, WORD_PATTERN
 
@@ -47,6 +46,22 @@ _BOUNDS: Final[Mapping[str, str]] = {
     "less_than_equal": "is more than",
     "less_than": "is not less than",
 }
+_POD_FIELDS: Final = frozenset(
+    {"affinity", "containers", "dnsConfig", "dnsPolicy", "hostAliases", "imagePullSecrets", "initContainers"}
+    | {"nodeName", "nodeSelector", "priorityClassName", "resourceClaims", "runtimeClassName", "schedulerName"}
+    | {"securityContext", "serviceAccount", "serviceAccountName", "tolerations", "topologySpreadConstraints"}
+    | {"volumes"}
+)
+_CONTAINER_FIELDS: Final = frozenset({"env", "envFrom", "imagePullPolicy", "resources", "volumeMounts"})
+_RESOURCES: Final = frozenset({"cpu", "cpus", "limits", "memory", "nvidia.com/gpu", "requests"})
+_FIRST_GROUP: Final = "spec.clientGroups[0]"
+_CONTAINERS: Final = {
+    "spec.clientGroups": "client",
+    "spec.evaluation": "client",
+    "spec.aggregator": "aggregator",
+    "spec.results": "results",
+}
+"""The name of fedjob's container, for each section that has a template."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +159,7 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
         name = str(location[-1])
         spec = field_model(model, "spec")
         is_job = spec is not None and "clientGroups" in field_names(spec)
-        if is_job and (habit := habit_hint(path_of(location[:-1]), name)):
+        if is_job and (habit := _habit_hint(path_of(location[:-1]), name)):
             return Problem(path_of(location), f"{UNKNOWN}; {habit}")
         hint = suggestion(name, _names_at(model, location[:-1]))
         if not hint and spec is not None and (elsewhere := _field_meant(name, model, location[:-1], spec)):
@@ -156,6 +171,38 @@ def _problem(details: ErrorDetails, model: type[BaseModel]) -> Problem:
     if location == ("spec", "model") and details["type"] == "missing":
         return Problem("spec.model", "missing; write model: {name: NAME}, with a built-in or any name for your trainer")
     return Problem(path_of(location), _message(details))
+
+
+def _habit_hint(section: str, name: str) -> str | None:
+    """Return the place of a field that is common in Kubernetes, but has another one in a FederatedJob.
+
+    ``section`` is where the manifest has it, such as ``spec`` or ``spec.clientGroups[1]``.
+    """
+    if section == "spec":
+        section = _FIRST_GROUP
+    kind, _, rest = section.partition("[")
+    container = _CONTAINERS.get(kind)
+    if container is None or "." in rest:
+        return None
+    if name in _RESOURCES:
+        name = "resources"
+    if name in _POD_FIELDS:
+        hint = f"write it below {section}.template.spec"
+    elif name in _CONTAINER_FIELDS:
+        hint = f"write {section}.template.spec.containers: [{{name: {container}, {name}: …}}]"
+    elif name in ("labels", "annotations"):
+        return f"write it below {section}.template.metadata, or for all objects below spec.commonMetadata"
+    elif name == "command" and kind == "spec.clientGroups":
+        return f"name your script in {section}.trainer, and its arguments in {section}.args"
+    elif name in ("parallelism", "completions") and kind == "spec.clientGroups":
+        return f"the number of clients is {section}.replicas"
+    else:
+        return None
+    if name == "resources" and container == "client":
+        return f"for GPUs, write {section}.gpus: 1; for CPU and memory, {hint}"
+    if name in ("volumes", "volumeMounts") and container == "client":
+        return f"for data on a claim, set {section}.data.claimName; otherwise {hint}"
+    return hint
 
 
 def _field_meant(name: str, model: type[BaseModel], location: Sequence[int | str], spec: type[BaseModel]) -> str | None:

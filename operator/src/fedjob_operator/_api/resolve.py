@@ -14,17 +14,18 @@ too. Here r is the round (the first is 1), R the number of rounds, and L the spe
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Annotated, Any, Final, TypeAlias
 
 from pydantic import Field
 
-from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy, Training
 from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
 from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import traits_of
 from fedjob_protocol._registry.builtin import STRATEGIES
@@ -105,6 +106,22 @@ def layout(spec: FederatedJobSpec) -> tuple[LayoutEntry, ...]:
 def num_clients(spec: FederatedJobSpec) -> int:
     """Return the number of clients in all groups."""
     return sum(group_size(group) for group in spec.client_groups)
+
+
+def training_of(spec: FederatedJobSpec, group: ClientGroup) -> Training:
+    """Return the settings with which the clients of a group train: its own ``training`` overrides ``spec.training``."""
+    if group.training is None:
+        return spec.training
+    return spec.training.model_copy(update=group.training.overrides())
+
+
+def unequal_amounts(spec: FederatedJobSpec, layout: Sequence[LayoutEntry]) -> tuple[GroupAmount, ...] | None:
+    """Return the amount of training of each group that has clients; ``None`` if all train alike."""
+    if not any(group.training for group in spec.client_groups):
+        return None
+    trainings = {group.name: training_of(spec, group) for group in spec.client_groups}
+    entries = (entry for entry in layout if entry.count)
+    return if_unequal(tuple(GroupAmount.of(trainings[at.group], first=at.first, count=at.count) for at in entries))
 
 
 def clients_per_round(spec: FederatedJobSpec) -> int:

@@ -1,6 +1,8 @@
-"""Resolve ``clientGroups[].stateless``: whether any worker of a group may train any of its clients.
+"""Resolve whether the clients of a group have state: they then get claims, and no other worker may train them.
 
-A worker is a pod with several clients. A *binding* is a setting that ties each client to its own pod.
+A client's *state* is what it keeps between rounds, such as its optimizer, personal layers or Scaffold's arrays. With
+secure aggregation it also keeps its update, which must not change once the sum is sealed. A worker is a pod with
+several clients. A *binding* is a setting that ties each client to its own pod.
 """
 
 from collections.abc import Callable
@@ -12,6 +14,9 @@ from fedjob_operator._api.types import as_object
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 Part = TypeVar("Part")
+STATE_VOLUME: Final = "fedjob-state"
+STATE_FOLDER: Final = "/home/fedjob/state"
+"""The state of a client. It is deleted with the pod, unless a claim is mounted there."""
 
 
 class Binding(NamedTuple, Generic[Part]):
@@ -79,6 +84,15 @@ def known_state(spec: FederatedJobSpec) -> str | None:
         "its input to a secure sum": is_secure(spec),
     }
     return next((name for name, is_kept in kept.items() if is_kept), None)
+
+
+def has_state_claims(spec: FederatedJobSpec, group: ClientGroup) -> bool:
+    """Return whether a group's pods get claims. The user's own trainer may keep anything, unless it is stateless."""
+    if differential(spec.privacy, PrivacyUnit.RECORD):  # a client has to remember its spent budget
+        return True
+    if spec.client_state is not None:
+        return spec.client_state.persistent
+    return known_state(spec) is not None or bool(group.trainer and not group.stateless)
 
 
 def _may_have_own_files(group: ClientGroup) -> bool:

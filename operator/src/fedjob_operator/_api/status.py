@@ -39,12 +39,14 @@ from fedjob_operator._api.status_pods import (
     StoppedPod,
 )
 from fedjob_operator._api.status_rounds import (
+    MAX_PARTICIPATION,
     MAX_RECENT_ROUNDS,
     CurrentRound,
     PrivacyStatus,
     RecentRound,
     Rounds,
     SecureSum,
+    Utilization,
 )
 from fedjob_operator._api.status_sites import ColumnsStatus, JobFederation, SurveyStatus
 from fedjob_operator._api.types import (
@@ -59,7 +61,6 @@ from fedjob_operator._api.types import (
     Text,
     Time,
 )
-from fedjob_operator._api.utilization import MAX_PARTICIPATION, Utilization
 from fedjob_protocol.wire import MAX_METRICS, Answer, Identifier, is_absent
 
 MAX_WARNINGS = 48

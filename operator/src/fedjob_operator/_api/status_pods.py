@@ -4,7 +4,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.types import (
     MAX_CLIENTS,
     MAX_ROUNDS,
@@ -25,6 +24,8 @@ MAX_STOPPED_PODS = 5
 MAX_RESULTS_ORDINAL = 999_999
 MAX_LOG = 16_384
 """Longest log in `status.endedPods`, in characters."""
+MAX_EXPLAINED = 10
+"""Entries with a message; further ones have none, so that the object stays small."""
 
 
 class ReplacedClient(Answer):
@@ -99,6 +100,21 @@ class PodTally(Answer):
     """End of that pod's unique id."""
     is_unused: Bool | None = None
     """True if nodes have refused all pods below that ordinal, so that the program has never run."""
+
+
+class SilentClient(Answer):
+    """A client that gives no sign of life."""
+
+    client: Index
+    """Index of the client. A worker is listed with its first client."""
+    since: Time
+    """Time of its last sign of life."""
+    run: str = Field(default="", max_length=16)
+    """Fingerprint of its process. The entry ends when another one takes its place."""
+    left_out: bool = Field(default=False, exclude_if=is_absent)
+    """True while the job goes on without it."""
+    message: str | None = Field(default=None, max_length=512, exclude_if=is_absent)
+    """The client's name, why the job does not leave it out, and the remedy."""
 
 
 class Clients(Answer):

@@ -1,10 +1,9 @@
-"""The part of the status that describes the current round and the last committed ones."""
+"""The part of the status that describes the current round, the last committed ones, and how their time was spent."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from pydantic import Field
 
-from fedjob_operator._api.guests import Guests
 from fedjob_operator._api.status_models import Metric
 from fedjob_operator._api.types import (
     MAX_CLIENTS,
@@ -19,7 +18,7 @@ from fedjob_operator._api.types import (
     Time,
 )
 from fedjob_protocol._privacy.secure_api import Purpose
-from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Number, Whole, is_absent
+from fedjob_protocol.wire import MAX_METRICS, Amount, Answer, Identifier, Number, Whole, is_absent
 
 MAX_RECENT_ROUNDS = 10
 """Maximum number of rows of `status.recentRounds`."""
@@ -29,6 +28,11 @@ MAX_JUDGEMENTS = 10
 """Maximum number of judgements in a row of `status.recentRounds`."""
 MAX_PROGRESS_CLIENTS = 32
 """Maximum number of clients in `status.currentRound.progress`."""
+MAX_WAITS: Final = 16
+MAX_POD_SECONDS: Final = 1e18
+MAX_PARTICIPATION: Final = 110_000
+"""Length of `status.participation` for the most clients, even if their counts cannot be compressed."""
+Seconds = Annotated[Number, Field(ge=0, le=MAX_POD_SECONDS)]
 
 
 class Rounds(Answer):
@@ -79,6 +83,15 @@ class RoundProgress(Answer):
     """Time of the figures. They are renewed at most every 30 seconds."""
     clients: tuple[ClientProgress, ...] = Field(default=(), max_length=MAX_PROGRESS_CLIENTS)
     """The first 32 of them, by index. Of the clients that share a pod, only the one that is training."""
+
+
+class Guests(Answer):
+    """Participants that a worker trains for other workers of its group."""
+
+    worker: Index
+    """Index of the worker's first client."""
+    clients: tuple[Index, ...] = Field(max_length=MAX_CLIENTS)
+    """Indices of the participants, ascending."""
 
 
 class CurrentRound(Answer):
@@ -210,3 +223,32 @@ class PrivacyStatus(Answer):
     """The largest privacy loss of any client in the committed rounds."""
     is_exhausted: Annotated[bool, Field(strict=True)] = False
     """True if one more round could exceed maxEpsilon."""
+
+
+class Wait(Answer):
+    """The time that one cause has taken from training."""
+
+    cause: Identifier
+    """SlowerClients, NotSelected, DiscardedUpdates, Evaluation, Transfers, SecureAggregation, Aggregation,
+    FailedAttempts, MissingPods or SilentClients."""
+    seconds: Seconds
+    """Seconds, summed over the pods."""
+
+
+class Utilization(Answer):
+    """The use of the time of the clients' pods, from the initial model to the last commit. A worker counts once."""
+
+    busy: Number | None = Field(default=None, ge=0, le=1)
+    """Share of the time that went into training for committed updates; unset if that is unknown."""
+    cause: Identifier | None = None
+    """The largest cause of waiting."""
+    training_seconds: Seconds = 0.0
+    """Seconds of that training, summed over the pods."""
+    waits: tuple[Wait, ...] = Field(default=(), max_length=MAX_WAITS)
+    """The other time by its cause, longest first."""
+    rounds: RoundNumber = 0
+    """Number of rounds in these figures."""
+    unknown_rounds: RoundNumber = 0
+    """Number of rounds that are left out, because a client did not report its time."""
+    suspended_seconds: Counter = 0
+    """The part of `status.suspendedSeconds` that these figures have allowed for."""

@@ -1,30 +1,15 @@
-"""Access to the pods of a job: Secrets with their credentials, and NetworkPolicies.
+"""Build the Secrets with the credentials of a job's pods, which the operator creates before the pods.
 
-The operator creates these objects before the pods. Each pod has its own credential, derived from the job's key: with
-one token per job, a client could act as another, and derived credentials need no storage.
-
-A host is a pod with several clients. A member is a client outside the cluster; in a federation, it connects through a
-hub.
+Each pod has its own credential, derived from the job's key: with one token per job, a client could act as another, and
+derived credentials need no storage. A host is a pod with several clients.
 """
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
-from fedjob_operator._api.resolve import federation_of, is_secure
-from fedjob_operator._api.settings import NetworkSettings
-from fedjob_operator._api.status_models import Origin
+from fedjob_operator._api.resolve import is_secure
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.names import (
-    SERVER_ROLE,
-    TOKEN_KEY,
-    owned,
-    secret_name,
-    selecting_labels,
-    service_host,
-    unique_name,
-)
-from fedjob_operator._build.peers import egress_rules, hub_labels
+from fedjob_operator._build.names import SERVER_ROLE, TOKEN_KEY, owned, secret_name, service_host
 from fedjob_operator._core.state.clients import client_indices, hosted_clients, pod_index
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._privacy.certificates import Authority
@@ -145,76 +130,3 @@ def _entry_name(variable: str, role: str, index: int) -> str:
 
 def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
     return owned(job, "v1", "Secret", name, type="Opaque", immutable=True, stringData=data)
-
-
-# NetworkPolicies. Those for the same pods add up.
-
-
-def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
-    """Return the policy that admits the job's own pods and the operator, and monitoring for metrics."""
-    job_pods = pod_selector(job.metadata.uid)
-    ingress: list[Document] = [
-        http_rule(job_pods, dict(settings.operator)),
-        {"ports": [{"port": "metrics", "protocol": "TCP"}], "from": [dict(settings.monitoring)]},
-    ]
-    policy = ingress_policy(job, "pods", job_pods, ingress)
-    if settings.egress is not None:
-        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
-    return policy
-
-
-def preparation_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
-    """Return the policy of the pod that prepares the code, which runs before the others are known. It admits no one."""
-    policy = ingress_policy(job, "code", pod_selector(job.metadata.uid, PodRole.CODE), [])
-    if settings.egress is not None:
-        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
-    return policy
-
-
-def registration_policy(job: FederatedJob) -> Document:
-    """Return the policy that lets members, or only their hub, reach the aggregator, which checks their tokens."""
-    federation = federation_of(job.spec)
-    rule = http_rule({"podSelector": {"matchLabels": hub_labels(federation)}}) if federation else http_rule()
-    return ingress_policy(job, "pods-registration", pod_selector(job.metadata.uid, PodRole.AGGREGATOR), [rule])
-
-
-def origin_policy(job: FederatedJob, origin: Origin) -> Document:
-    """Return the policy that lets the job fetch its initial model from the aggregator of another one.
-
-    Its clients do this, or its aggregator if all clients are members.
-    """
-    has_pods = any(group.external is None for group in job.spec.client_groups)
-    readers = pod_selector(job.metadata.uid, PodRole.CLIENT if has_pods else PodRole.AGGREGATOR)
-    return ingress_policy(job, "origin", pod_selector(origin.uid, PodRole.AGGREGATOR), [http_rule(readers)])
-
-
-def server_policy(job: FederatedJob) -> Document:
-    """Return the policy that lets all pods of the namespace reach the job's model servers."""
-    return ingress_policy(job, "serve", pod_selector(job.metadata.uid, SERVER_ROLE), [http_rule({"podSelector": {}})])
-
-
-def ingress_policy(job: FederatedJob, suffix: str, pods: Document, ingress: list[Document]) -> Document:
-    """Return a policy with rules for incoming connections to the selected pods."""
-    spec = {**pods, "policyTypes": ["Ingress"], "ingress": ingress}
-    return owned(job, "networking.k8s.io/v1", "NetworkPolicy", unique_name(job, suffix), spec=spec)
-
-
-def pod_selector(uid: str, role: str | None = None) -> Document:
-    """Return the selector of a job's pods."""
-    return {"podSelector": {"matchLabels": selecting_labels(uid, role)}}
-
-
-def http_rule(*peers: Document) -> Document:
-    """Return the rule that admits peers, or everyone, to the HTTP port."""
-    rule: Document = {"ports": [{"port": "http", "protocol": "TCP"}]}
-    if peers:
-        rule["from"] = list(peers)
-    return rule
-
-
-def _egress(job: FederatedJob, peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
-    """Return rules for DNS, the aggregators of the job and of the one that it begins with, and the given peers."""
-    job_uids = [job.metadata.uid]
-    if job.status.origin:
-        job_uids.append(job.status.origin.uid)
-    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in job_uids], peers)

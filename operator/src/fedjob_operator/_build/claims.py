@@ -1,22 +1,19 @@
 """Build the PersistentVolumeClaims of a job, which the operator creates before the pods that mount them.
 
 An aggregator's claim holds checkpoints and the round log. A client's claims come from its group's
-``volumeClaimTemplates``, with one more if its state has to outlast its pod.
+``volumeClaimTemplates``, with one more if its state, such as personal layers, has to outlast its pod.
 """
 
 from typing import Final
 
 from fedjob_operator._api.spec import ClientState
-from fedjob_operator._api.types import Document, WhenDeleted, as_object
+from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
+from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.merging import merged
-from fedjob_operator._build.names import (
-    claim_name,
-    client_claim_name,
-    owned,
-)
-from fedjob_operator._core.state.client_state import STATE_VOLUME, has_state_claims
+from fedjob_operator._build.names import CLIENT_CONTAINER, claim_name, client_claim_name, owned
 from fedjob_operator._core.state.clients import client_group
+from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._runtime.quantities import amount
 
 STATE_CLAIM: Final[Document] = {
@@ -76,3 +73,39 @@ def _state_template(job: FederatedJob) -> Document:
         size = max(size, storage.size, key=lambda quantity: amount(quantity) or 0)
     spec = {"resources": {"requests": {"storage": size}}, "storageClassName": storage_class}
     return merged(STATE_CLAIM, {"spec": spec})
+
+
+def with_state_volume(spec: Document, claim: str | None) -> Document:
+    """Put a client's state folder on its claim, unless a template has chosen a lasting place for it.
+
+    ``spec`` has its templates, since they may move the folder. Without a ``claim``, the client is told that its folder
+    is temporary.
+    """
+    container = next(item for item in entries(spec.get("containers")) if item.get("name") == CLIENT_CONTAINER)
+    variables = {str(item.get("name")): item.get("value") for item in entries(container.get("env"))}
+    folder = str(variables.get("FEDJOB_STATE_DIR") or "").rstrip("/")
+    mounts = {str(item.get("mountPath")).rstrip("/"): item for item in entries(container.get("volumeMounts"))}
+    enclosing_paths = [path for path in mounts if f"{folder}/".startswith(f"{path}/")]
+    innermost_path = max(enclosing_paths, key=len, default="")
+    enclosing_volume = _volume_named(spec, as_object(mounts.get(innermost_path)).get("name"))
+    if _outlives_pod(enclosing_volume):
+        return spec
+    volume = _volume_named(spec, STATE_VOLUME)
+    if not volume and claim:
+        volume = {"name": STATE_VOLUME, "persistentVolumeClaim": {"claimName": claim}}
+    # A mount needs an absolute path that is still free. The kubelet expands $(NAME) in a variable, but not there.
+    can_mount = folder.startswith("/") and "$" not in folder and folder not in mounts
+    if not _outlives_pod(volume) or not can_mount:
+        variable = {"name": TEMPORARY_STATE_VARIABLE, "value": "1"}
+        return merged(spec, {"containers": [{"name": CLIENT_CONTAINER, "env": [variable]}]})
+    mounted = {"name": CLIENT_CONTAINER, "volumeMounts": [{"name": STATE_VOLUME, "mountPath": folder}]}
+    return merged(spec, {"containers": [mounted], "volumes": [volume]})
+
+
+def _volume_named(spec: Document, name: object) -> Document:
+    return next((volume for volume in entries(spec.get("volumes")) if volume.get("name") == name), {})
+
+
+def _outlives_pod(volume: Document) -> bool:
+    """Return whether a volume has a source, other than the two that are deleted with their pod."""
+    return any(source is not None for kind, source in volume.items() if kind not in ("name", "emptyDir", "ephemeral"))

@@ -5,7 +5,6 @@ starts. A member, which its site starts, gets it in a request after it has regis
 """
 
 from fedjob_operator._api.data_claims import as_mounted
-from fedjob_operator._api.group_training import training_of, unequal_amounts
 from fedjob_operator._api.resolve import (
     built_in_parameter,
     client_privacy,
@@ -15,6 +14,8 @@ from fedjob_operator._api.resolve import (
     project_of,
     runs_own_code,
     strategy_settings,
+    training_of,
+    unequal_amounts,
 )
 from fedjob_operator._api.same_rows import same_rows
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec

@@ -26,7 +26,7 @@ from fedjob_operator._build.names import (
     TOKEN_KEY,
     UID_CHARACTERS,
 )
-from fedjob_operator._build.peers import HUB_ROLE, egress_rules, hub_labels
+from fedjob_operator._build.network import HUB_ROLE, egress_rules, hub_labels
 from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.pods import DATA_FOLDER

@@ -16,6 +16,7 @@ from fedjob_operator._api.code import groups_with_code
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.spec import INIT_FOLDER, ClientGroup, Evaluation
+from fedjob_operator._api.stateless import STATE_FOLDER, STATE_VOLUME
 from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import Document, as_object, entries
@@ -28,7 +29,7 @@ from fedjob_operator._build.access import (
     credential_variables,
     secret_variable,
 )
-from fedjob_operator._build.claims import client_claims
+from fedjob_operator._build.claims import client_claims, with_state_volume
 from fedjob_operator._build.code import aggregator_code, algorithm_variables, code_of, with_code
 from fedjob_operator._build.code_steps import as_preparation, complete_steps
 from fedjob_operator._build.config import client_config, ledger_variables, server_config
@@ -55,10 +56,8 @@ from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spe
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.queues import queue_metadata
 from fedjob_operator._build.results_pod import results_pod_spec
-from fedjob_operator._build.state_volume import with_state_volume
 from fedjob_operator._core.scheduling.leadership import replica_name
 from fedjob_operator._core.state.actions import CreatePod
-from fedjob_operator._core.state.client_state import STATE_FOLDER, STATE_VOLUME
 from fedjob_operator._core.state.clients import client_group, external_groups, pod_name
 from fedjob_operator._core.state.gpus import gpu_limits, gpus_of
 from fedjob_operator._core.state.observed import PodRole

@@ -26,7 +26,7 @@ from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.copied_data import compare_rows
 from fedjob_operator._core.diagnostics.model_signatures import compare_announced
-from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
+from fedjob_operator._core.diagnostics.round_faults import UNTRAINED, ends_untrained
 from fedjob_operator._core.diagnostics.sizing import with_needed_memory
 from fedjob_operator._core.federation.admission import await_admission, with_admitted_members
 from fedjob_operator._core.federation.announcements import announcements, publish
@@ -41,7 +41,6 @@ from fedjob_operator._core.lifecycle.acceptance import (
     status_error,
 )
 from fedjob_operator._core.lifecycle.continuation import begin_continuation, replay
-from fedjob_operator._core.lifecycle.corrections import follow_correction
 from fedjob_operator._core.lifecycle.delivery import (
     as_complete,
     check_destination,
@@ -62,7 +61,7 @@ from fedjob_operator._core.lifecycle.failures import (
 from fedjob_operator._core.lifecycle.finished import delete_updates, look_after, notify_members, wind_up
 from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.lifecycle.reopening import follow_request, with_resume_hint
-from fedjob_operator._core.lifecycle.spec_record import with_schedule_warning, with_spec_record
+from fedjob_operator._core.lifecycle.spec_record import follow_correction, with_schedule_warning, with_spec_record
 from fedjob_operator._core.lifecycle.upgrade import follow_upgrade
 from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with_tallies
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
@@ -73,13 +72,7 @@ from fedjob_operator._core.scheduling.pods import listening, plan_pods, replace_
 from fedjob_operator._core.scheduling.readiness import observe, observe_aggregators
 from fedjob_operator._core.scheduling.replacements import with_replacements
 from fedjob_operator._core.scheduling.silence import follow_pulses
-from fedjob_operator._core.scheduling.startup import (
-    await_origin,
-    resume,
-    suspend,
-    wait_to_retry,
-    watch_startup,
-)
+from fedjob_operator._core.scheduling.startup import await_origin, resume, suspend, wait_to_retry, watch_startup
 from fedjob_operator._core.state.actions import Call
 from fedjob_operator._core.state.clients import has_external
 from fedjob_operator._core.state.conditions import (

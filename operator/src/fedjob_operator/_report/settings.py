@@ -8,8 +8,7 @@ from typing import Any, Final
 
 from pydantic.alias_generators import to_camel
 
-from fedjob_operator._api.group_training import training_of
-from fedjob_operator._api.resolve import built_in_model, data_set_name, group_size, script_of
+from fedjob_operator._api.resolve import built_in_model, data_set_name, group_size, script_of, training_of
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, Training
 from fedjob_operator._api.types import dump
 from fedjob_operator._core.state.clients import client_group, client_indices

@@ -17,28 +17,31 @@ from typing import Final
 from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.resolve import (
+    algorithm_title,
     built_in_data,
     clients_per_round,
     data_name_path,
+    federation_of,
     group_capacity,
     lacks_sites,
     min_reports,
     num_clients,
     over_select,
+    project_of,
+    traits,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
-from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode
+from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, OnSilence, count_of
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.gpus import gpu_contradictions
-from fedjob_operator._validation.group_training import group_training_contradictions
 from fedjob_operator._validation.parameters import parameter_problems
 from fedjob_operator._validation.privacy import privacy_contradictions
 from fedjob_operator._validation.results import results_contradictions
 from fedjob_operator._validation.scripts import script_contradictions
-from fedjob_operator._validation.silence import silence_contradictions
 from fedjob_operator._validation.stateless import stateless_contradictions
+from fedjob_operator._validation.training import group_training_contradictions
 from fedjob_protocol._messages.registration import MAX_REQUEST_CHARACTERS
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS, STRATEGIES
@@ -62,7 +65,7 @@ def spec_problems(spec: FederatedJobSpec) -> list[Problem]:
         *_data_problems(spec),
         *_strategy_problems(spec),
         *_client_count_problems(spec),
-        *silence_contradictions(spec),
+        *_silence_problems(spec),
         *_group_problems(spec),
         *gpu_contradictions(spec),
         *group_training_contradictions(spec),
@@ -209,6 +212,35 @@ def _client_count_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     capacity = sum(group_capacity(group) for group in spec.client_groups)
     if capacity > MAX_CLIENTS:
         yield Problem("spec.clientGroups", f"have {capacity} clients in total; the limit is {MAX_CLIENTS}")
+
+
+def _silence_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Yield the reason why no silent client could be left out, even with all groups at ``maxReplicas``.
+
+    Whether a whole worker can be is decided while the job runs, since ``fedjob run`` chooses workers for its machine.
+    """
+    policy = spec.round_policy
+    if policy.on_silence is not OnSilence.LEAVE_OUT:
+        return
+    if project_of(spec):
+        yield Problem(f"{_ROUND_POLICY}.onSilence", "is LeaveOut, but a project needs all its sites; remove it")
+        return
+    if not _has_client_count(spec):
+        return
+    clients = sum(map(group_capacity, spec.client_groups))
+    per_round = count_of(policy.clients_per_round or clients, clients)
+    # The sites of a federation approve minClients, so there its default counts too.
+    default_clients = per_round if federation_of(spec) else 0
+    needs = {
+        "spec.roundPolicy.minReports": policy.min_reports or per_round,
+        "spec.minClients": spec.min_clients or default_clients,
+    }
+    if too_high := [name for name, count in needs.items() if count >= clients]:
+        cause = f"each round needs all {clients} clients"
+        remedy = f"set {' and '.join(too_high)} to fewer, or remove it"
+        if traits(spec).needs_all_sites:
+            cause, remedy = f"{algorithm_title(spec)} needs all sites", "remove it"
+        yield Problem(f"{_ROUND_POLICY}.onSilence", f"is LeaveOut, but {cause}; {remedy}")
 
 
 def _group_problems(spec: FederatedJobSpec) -> Iterator[Problem]:

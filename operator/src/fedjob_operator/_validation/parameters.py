@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import SCHEDULES, CosineSchedule, evaluation_m
 from fedjob_operator._api.spec import FederatedJobSpec, LearningRateSchedule
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.workload import built_in_model_name, rules_of
-from fedjob_operator._validation.torch import torch_problems
+from fedjob_operator._validation.training import torch_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride

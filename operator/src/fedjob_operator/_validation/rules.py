@@ -12,12 +12,7 @@ from typing import Any, Final
 
 from fedjob_operator._api.common_metadata import refused_keys
 from fedjob_operator._api.problems import Problem, not_built_in
-from fedjob_operator._api.resolve import (
-    data_sections,
-    data_set_name,
-    has_on_demand_pods,
-    scripts_of,
-)
+from fedjob_operator._api.resolve import data_sections, data_set_name, has_on_demand_pods, scripts_of
 from fedjob_operator._api.same_rows import same_rows_problems
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.types import LateJoiners, as_object, entries
@@ -25,16 +20,14 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._validation.code import cluster_code_problems
 from fedjob_operator._validation.data_claims import claim_problems
 from fedjob_operator._validation.federation import unapprovable
-from fedjob_operator._validation.group_training import group_training_problems
 from fedjob_operator._validation.local_baseline import baseline_problems
-from fedjob_operator._validation.local_steps import local_steps_problems
 from fedjob_operator._validation.parameters import builtin_problems, training_problems
 from fedjob_operator._validation.privacy import privacy_problems
 from fedjob_operator._validation.results import ignored_results_fields, results_problems
 from fedjob_operator._validation.scripts import evaluator_problems, script_problems
 from fedjob_operator._validation.stateless import stateless_problems
 from fedjob_operator._validation.tables import table_problems
-from fedjob_operator._validation.vectorize import vectorize_problems
+from fedjob_operator._validation.training import group_training_problems, local_steps_problems, vectorize_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, STRATEGIES
 from fedjob_protocol._registry.references import module_of
 from fedjob_protocol._storage.object_urls import is_object_url, url_parts, url_problem

@@ -2,7 +2,7 @@
 
 A script runs as a process of its own for each client, and has its own training loop. So it cannot share a process, and
 nothing that changes or replaces the loop of a `TorchTrainer` reaches it. The checks run before a job is accepted.
-`vectorize` and `local_baseline` refuse scripts themselves.
+The rules on ``vectorize`` and ``localBaseline`` refuse scripts themselves.
 """
 
 from collections.abc import Iterator

@@ -12,7 +12,7 @@ from fedjob._engine.preloading import libraries_of
 from fedjob._local.code import Code
 from fedjob._local.machine import Machine
 from fedjob._manifest.reading import check_document, load_manifest
-from fedjob_operator._core.state.client_state import has_state_claims
+from fedjob_operator._api.stateless import has_state_claims
 from fedjob_operator._validation.rules import local_notes, local_problems, unsupported_on_cluster
 from tests.integration.steering import invoke
 from tests.support.own_code import write_files

@@ -10,7 +10,7 @@ from fedjob_client._vectorize import group as _group
 from fedjob_client._vectorize.dense import stacked_batches
 from fedjob_client.data.dataset import Split
 from fedjob_client.errors import Cancelled
-from fedjob_operator._validation.vectorize import DENSE_MODELS
+from fedjob_operator._validation.training import DENSE_MODELS
 from fedjob_protocol._registry.builtin import MODELS, implementation
 from fedjob_protocol._registry.model_traits import model_traits
 from tests.support.groups import assert_independent, assert_like_the_loop, dense_trainers, random_model, together

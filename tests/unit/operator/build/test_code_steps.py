@@ -7,7 +7,7 @@ import pytest
 from fedjob_operator._api.settings import CodeSettings, JobSettings, NetworkSettings
 from fedjob_operator._api.status_models import Serving
 from fedjob_operator._api.status_pods import CodeStatus
-from fedjob_operator._build.access import network_policy, preparation_policy
+from fedjob_operator._build.network import network_policy, preparation_policy
 from fedjob_operator._build.pod_security import violations
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.lifecycle.acceptance import as_accepted

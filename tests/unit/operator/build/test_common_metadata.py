@@ -6,8 +6,8 @@ from fedjob_operator._api.federation_resource import Federation
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.hub import HubObjects, revision_of
+from fedjob_operator._build.network import aggregator_service
 from fedjob_operator._build.pods import server_deployment
-from fedjob_operator._build.services import aggregator_service
 from fedjob_operator._validation.rules import local_notes, unsupported_on_cluster
 from tests.support.cluster.hubs import a_federation
 from tests.unit.operator.build.test_code_and_stores import GROUP, pod

@@ -2,8 +2,8 @@
 
 from fedjob_operator._api.settings import JobSettings, NetworkSettings
 from fedjob_operator._api.status_models import Origin
-from fedjob_operator._build.access import network_policy
 from fedjob_operator._build.names import pod_labels
+from fedjob_operator._build.network import network_policy
 from fedjob_operator._build.pods import build_pod
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.observed import PodRole

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from fedjob_operator._build.network import aggregator_service
 from fedjob_operator._build.pods import build_pod
-from fedjob_operator._build.services import aggregator_service
 from tests.support.expansion import expand
 from tests.unit.operator.build.test_pods import ALL, CLIENT, EVALUATOR, SETTINGS, a_job, container_of
 

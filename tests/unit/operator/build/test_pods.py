@@ -19,8 +19,8 @@ from fedjob_operator._build.access import (
     token_secret,
 )
 from fedjob_operator._build.claims import aggregator_claim, client_claims
+from fedjob_operator._build.network import aggregator_service
 from fedjob_operator._build.pods import build_pod
-from fedjob_operator._build.services import aggregator_service
 from fedjob_operator._core.state.actions import CreatePod
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._privacy.credentials import pod_environment

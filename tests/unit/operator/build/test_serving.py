@@ -5,9 +5,8 @@ import json
 import pytest
 
 from fedjob_operator._api.status_models import CommittedModel, Serving
-from fedjob_operator._build.access import server_policy
+from fedjob_operator._build.network import server_policy, server_service
 from fedjob_operator._build.pods import server_deployment
-from fedjob_operator._build.services import server_service
 from fedjob_protocol.config import ClientConfig, Role
 from tests.support.builders import chain_digest
 from tests.unit.operator.build.test_pods import SETTINGS, UID, a_job, container_of, environment

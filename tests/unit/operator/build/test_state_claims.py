@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._adapters.kube.hold_ups import unprovisioned
+from fedjob_operator._api.stateless import STATE_VOLUME
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.claims import client_claims
 from fedjob_operator._build.pods import build_pod
-from fedjob_operator._core.state.client_state import STATE_VOLUME
 from fedjob_operator._validation.stateless import stateless_problems
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from tests.unit.operator.build.test_pods import ALL, CLIENT, SETTINGS, a_job, container_of, environment

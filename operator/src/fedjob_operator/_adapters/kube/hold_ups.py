@@ -16,20 +16,12 @@ from types import MappingProxyType
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
-from fedjob_operator._adapters.kube.documents import (
-    CLAIMS,
-    EVENTS,
-    meta,
-    name_of,
-    text,
-    time,
-    uid_of,
-)
+from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, meta, name_of, text, time, uid_of
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import EPOCH, HeldUp, one_line
 from fedjob_operator._adapters.kube.stops import stop_from_events
+from fedjob_operator._api.stateless import STATE_VOLUME
 from fedjob_operator._api.types import Document, as_object
-from fedjob_operator._core.state.client_state import STATE_VOLUME
 from fedjob_operator._core.state.observed import Cause
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError

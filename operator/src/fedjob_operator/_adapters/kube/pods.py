@@ -50,21 +50,24 @@ from fedjob_operator._build.access import (
     PREDICT_SECRET,
     READER_SECRET,
     REGISTRATION_SECRET,
-    network_policy,
-    origin_policy,
     pod_secret,
     pod_secret_name,
-    preparation_policy,
-    registration_policy,
-    server_policy,
     token_secret,
 )
 from fedjob_operator._build.claims import aggregator_claim, client_claims
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
+from fedjob_operator._build.network import (
+    aggregator_service,
+    network_policy,
+    origin_policy,
+    preparation_policy,
+    registration_policy,
+    server_policy,
+    server_service,
+)
 from fedjob_operator._build.pod_parts import GRACE_SECONDS
 from fedjob_operator._build.pods import build_pod, server_deployment
-from fedjob_operator._build.services import aggregator_service, server_service
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
 from fedjob_operator._core.state.clients import has_external, needs_evaluator, pod_name
 from fedjob_operator._core.state.conditions import is_finished

@@ -12,19 +12,10 @@ from functools import partial
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
-from fedjob_operator._adapters.kube.documents import (
-    CLAIMS,
-    JOBS,
-    PODS,
-    SERVICES,
-    JobKey,
-    label,
-    meta,
-    name_of,
-    uid_of,
-)
+from fedjob_operator._adapters.kube.documents import CLAIMS, JOBS, PODS, SERVICES, JobKey, label, meta, name_of, uid_of
 from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
 from fedjob_operator._api.status_models import KeptVolume, Recovery
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator._api.v1alpha1 import JOB_LABEL, JOB_UID_LABEL, KIND, ROLE_LABEL, FederatedJob
@@ -41,7 +32,6 @@ from fedjob_operator._api.volumes import (
 )
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, claim_prefix, owned, service_name
-from fedjob_operator._core.state.client_state import STATE_VOLUME, has_state_claims
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.errors import FedJobError, shortened

@@ -1,16 +1,18 @@
-"""Find a committed round that was not trained as the manifest says, which fails the job."""
+"""Find the faults that fail a job: a round that was not trained as the manifest says, and a model that never changed."""
 
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import learning_rate, takes_mean
+from fedjob_operator._api.resolve import has_flower_app, learning_rate, takes_mean, traits
+from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED, has_server_app
 from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._messages.trial import IDLE_REMEDY
+from fedjob_protocol._messages.trial import IDLE_REMEDY, UNCHANGED_REMEDY
 from fedjob_protocol._records.provenance import Discrepancy, scope_of
 from fedjob_protocol._registry.builtin import STRATEGIES
 from fedjob_protocol._registry.training_defaults import training_defaults
@@ -31,6 +33,10 @@ SETTINGS: Final[Mapping[str, tuple[str, str]]] = {
 }
 """For each name in `TrainingReport.unread`: the setting in a manifest, and how a trainer gets it."""
 SCHEDULE: Final = {"learning_rate": ("training.learningRateSchedule", "config.learning_rate in every round")}
+UNTRAINED: Final = (
+    "every update was all zeros, so the model is unchanged; "
+    f"a trainer has to return its change; in a script, {UNCHANGED_REMEDY}"
+)
 
 
 def round_fault(job: FederatedJob, record: RoundRecord) -> tuple[Reason, str] | None:
@@ -123,3 +129,28 @@ def _negative_variance(job: FederatedJob, record: RoundRecord) -> str | None:
         "BatchNorm's; name the running means and variances in the trainer's statistic_tensors ([] if there are "
         "none), or use FedAvg"
     )
+
+
+def must_train(spec: FederatedJobSpec) -> bool:
+    """Return whether a job has no use unless it changes the model.
+
+    Others may leave it alone: to evaluate a given model, to train only personal layers, or with a user's algorithm.
+    """
+    has_other_use = spec.model.init_from or spec.model.exclude or spec.strategy.name not in STRATEGIES
+    return traits(spec).trains and not has_other_use and not has_flower_app(spec)
+
+
+def is_untrained(spec: FederatedJobSpec, before: FederatedJobStatus, record: RoundRecord) -> bool:
+    """Return whether a job that `must_train` has had only updates of zeros, up to this round."""
+    if not record.round or not must_train(spec):
+        return False
+    if record.round > 1 and not ends_untrained(before):
+        return False
+    trainings = [update for update in record.contributors if update.examples]
+    are_zero = [Notice.ZERO_UPDATE in (update.notices or ()) for update in trainings]
+    return record.is_zero_total or (bool(are_zero) and all(are_zero))
+
+
+def ends_untrained(status: FederatedJobStatus) -> bool:
+    """Return whether the last committed round `is_untrained`."""
+    return bool(status.recent_rounds and status.recent_rounds[-1].is_untrained)

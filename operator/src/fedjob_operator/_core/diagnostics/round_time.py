@@ -19,9 +19,8 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, is_secure
 from fedjob_operator._api.status_rounds import CurrentRound
-from fedjob_operator._core.state.clients import is_due
+from fedjob_operator._core.state.clients import is_due, training_pods
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.guests import training_pods
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import RoundRecord

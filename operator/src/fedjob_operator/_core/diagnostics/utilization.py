@@ -7,7 +7,7 @@ and each round is in them once, whatever restarts. No decision depends on them.
 from collections import defaultdict
 
 from fedjob_operator._api.resolve import traits
-from fedjob_operator._api.utilization import MAX_POD_SECONDS, MAX_WAITS, Utilization, Wait
+from fedjob_operator._api.status_rounds import MAX_POD_SECONDS, MAX_WAITS, Utilization, Wait
 from fedjob_operator._core.diagnostics.round_time import Activity, Times, round_times
 from fedjob_operator._core.state.context import Context
 from fedjob_protocol.aggregator_api import RoundRecord

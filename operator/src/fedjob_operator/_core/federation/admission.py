@@ -17,10 +17,9 @@ from fedjob_operator._api.status_sites import JobFederation, SiteVerdict
 from fedjob_operator._api.types import ConditionType, Phase
 from fedjob_operator._core.federation.projects import hub_refusal, site_refusal
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
-from fedjob_operator._core.scheduling.quorum import quorum_loss
 from fedjob_operator._core.scheduling.startup import begin_startup
 from fedjob_operator._core.state.actions import Announce, ShareCode
-from fedjob_operator._core.state.conditions import failed, progressing, without_pods
+from fedjob_operator._core.state.conditions import failed, progressing, quorum_loss, without_pods
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Cause, after
 from fedjob_operator._core.state.sites import (

@@ -16,7 +16,7 @@ from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.volumes import VolumeRecord
-from fedjob_operator._core.diagnostics.scripts import UNTRAINED, ends_untrained
+from fedjob_operator._core.diagnostics.round_faults import UNTRAINED, ends_untrained
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import ReadRounds
 from fedjob_operator._core.state.conditions import aggregator_status, failed, finish, is_finished, progressing

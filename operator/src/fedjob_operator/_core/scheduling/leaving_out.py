@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from fedjob_operator._api.resolve import algorithm_title, federation_of, min_clients, min_reports, project_of, traits
-from fedjob_operator._api.silence import MAX_EXPLAINED, SilentClient
+from fedjob_operator._api.status_pods import MAX_EXPLAINED, SilentClient
 from fedjob_operator._api.types import OnSilence
 from fedjob_operator._core.state.clients import client_title, pod_clients, pod_title
 from fedjob_operator._core.state.context import Context, PodPlan

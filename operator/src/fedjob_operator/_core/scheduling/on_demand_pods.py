@@ -20,19 +20,11 @@ from fedjob_operator._api.resolve import clients_per_round, evaluation_modes, mi
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import EvaluationMode, IntentState
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.scheduling.quorum import quorum_loss
 from fedjob_operator._core.scheduling.selection import job_seed, select
-from fedjob_operator._core.state.clients import (
-    PodSlot,
-    is_due,
-    pod_index,
-)
+from fedjob_operator._core.state.clients import PodSlot, is_due, pod_index
+from fedjob_operator._core.state.conditions import quorum_loss
 from fedjob_operator._core.state.context import Context, PodPlan
-from fedjob_operator._core.state.inventory import (
-    EVALUATOR,
-    Inventory,
-    clients_in,
-)
+from fedjob_operator._core.state.inventory import EVALUATOR, Inventory, clients_in
 from fedjob_operator._core.state.observed import PodPhase, PodRole
 from fedjob_protocol._records.round_states import DURABLE, RoundState
 from fedjob_protocol.aggregator_api import AggregatorState, RoundView

@@ -27,7 +27,6 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.scheduling.gpu_shortage import withdrawn_slots
 from fedjob_operator._core.scheduling.leaving_out import without_silent
 from fedjob_operator._core.scheduling.on_demand_pods import plan_on_demand
-from fedjob_operator._core.scheduling.quorum import quorum_loss
 from fedjob_operator._core.state.actions import (
     Action,
     ConfigureClient,
@@ -39,12 +38,8 @@ from fedjob_operator._core.state.actions import (
     ReadState,
     WatchRound,
 )
-from fedjob_operator._core.state.clients import (
-    PodSlot,
-    client_indices,
-    external_groups,
-    has_external,
-)
+from fedjob_operator._core.state.clients import PodSlot, client_indices, external_groups, has_external
+from fedjob_operator._core.state.conditions import quorum_loss
 from fedjob_operator._core.state.context import Context, PodPlan, Step
 from fedjob_operator._core.state.failure_counts import is_excused
 from fedjob_operator._core.state.inventory import (

@@ -13,9 +13,8 @@ from collections.abc import Iterable, Mapping
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_pods import ReplacedClient
 from fedjob_operator._api.status_rounds import CurrentRound
-from fedjob_operator._core.state.clients import pod_index, wanted_clients
+from fedjob_operator._core.state.clients import pod_index, training_pods, wanted_clients
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.guests import training_pods
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import FailedClient

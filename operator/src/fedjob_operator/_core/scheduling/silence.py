@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime
 from hashlib import sha256
 
-from fedjob_operator._api.silence import SilentClient
+from fedjob_operator._api.status_pods import SilentClient
 from fedjob_operator._core.scheduling.leaving_out import with_verdicts
 from fedjob_operator._core.state.actions import DirectPulse
 from fedjob_operator._core.state.clients import has_external

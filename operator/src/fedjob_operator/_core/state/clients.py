@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from fedjob_operator._api.resolve import evaluation_modes, group_capacity, group_size
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.status_pods import LayoutEntry
+from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.roles import PodRole
@@ -205,3 +206,20 @@ def client_group(job: FederatedJob, index: int) -> ClientGroup:
                 if group.name == entry.group:
                     return group
     raise LookupError(f"no client group has index {index}")
+
+
+def guest_workers(current: CurrentRound | None) -> dict[int, int]:
+    """Return the worker of each guest: a participant that trains at another host than its own."""
+    dealt = current.guests if current else None
+    return {client: guests.worker for guests in dealt or () for client in guests.clients}
+
+
+def training_pods(job: FederatedJob, current: CurrentRound | None, clients: Iterable[int]) -> dict[int, int]:
+    """Return the index of the pod that trains each of some participants."""
+    workers = guest_workers(current)
+    return {index: workers[index] if index in workers else pod_index(job, index) for index in clients}
+
+
+def revision(current: CurrentRound) -> int:
+    """Return a number that changes with the guests, since the workers then need their tasks again."""
+    return hash(tuple((guests.worker, guests.clients) for guests in current.guests)) if current.guests else 0

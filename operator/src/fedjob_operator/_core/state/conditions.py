@@ -171,6 +171,14 @@ def is_suspended(status: FederatedJobStatus) -> bool:
     return condition is not None and (condition.status is ConditionStatus.TRUE or condition.reason == Reason.SUSPENDING)
 
 
+def quorum_loss(status: FederatedJobStatus) -> Condition | None:
+    """Return the condition Progressing if the job waits because it has too few clients."""
+    progress = status.condition(ConditionType.PROGRESSING)
+    if progress is None or progress.reason not in NO_QUORUM or status.holds(ConditionType.PROGRESSING):
+        return None
+    return progress
+
+
 def describe(job: FederatedJob, status: FederatedJobStatus) -> FederatedJobStatus:
     """Return the status with its derived fields: phase, reason, message and summary."""
     phase = derive_phase(status)

@@ -19,14 +19,9 @@ from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.spec import ClientGroup
+from fedjob_operator._api.stateless import has_state_claims
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.actions import (
-    Call,
-    ConfigureClient,
-    CreatePod,
-    FetchInfo,
-)
-from fedjob_operator._core.state.client_state import has_state_claims
+from fedjob_operator._core.state.actions import Call, ConfigureClient, CreatePod, FetchInfo
 from fedjob_operator._core.state.clients import PodSlot, has_external, needs_evaluator, pod_index, wanted_pods
 from fedjob_operator._core.state.failure_counts import NO_TALLY, Tally, has_failed, is_excused, read_tallies
 from fedjob_operator._core.state.observed import (

@@ -20,7 +20,7 @@ from fedjob_operator._api.status_rounds import (
     RecentRound,
 )
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after
-from fedjob_operator._core.diagnostics.scripts import is_untrained
+from fedjob_operator._core.diagnostics.round_faults import is_untrained
 from fedjob_operator._core.diagnostics.sizing import with_committed_size
 from fedjob_operator._core.diagnostics.status_warnings import non_finite_loss, with_warnings
 from fedjob_operator._core.diagnostics.utilization import utilization_after
@@ -31,11 +31,7 @@ from fedjob_operator._core.steps.divergence import watched
 from fedjob_operator._core.steps.participation import with_participation
 from fedjob_operator._core.steps.stopping import improves, is_partial, may_be_best, usable_metrics
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol.aggregator_api import (
-    Judgement,
-    RoundRecord,
-    checkpoint_name,
-)
+from fedjob_protocol.aggregator_api import Judgement, RoundRecord, checkpoint_name
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
 
 MAX_NAMES: Final = 10

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from fedjob_operator._api.group_training import training_of
+from fedjob_operator._api.resolve import training_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, JobWarning
 from fedjob_operator._api.status_rounds import CurrentRound, PrivacyStatus

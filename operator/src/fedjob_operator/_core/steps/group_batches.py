@@ -1,6 +1,6 @@
 """Let clients evaluate in batches of their group's size, which may be all that their devices can hold."""
 
-from fedjob_operator._api.group_training import training_of
+from fedjob_operator._api.resolve import training_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._core.state.observed import PodRole, PodView

@@ -13,9 +13,8 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import CountExamples
-from fedjob_operator._core.state.clients import clients_per_pod, hosted_clients
+from fedjob_operator._core.state.clients import clients_per_pod, guest_workers, hosted_clients
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.guests import guest_workers
 from fedjob_operator._core.state.observed import Observed, PodView
 from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import ClientCount, CountRequest

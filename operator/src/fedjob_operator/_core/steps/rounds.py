@@ -18,17 +18,11 @@ from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator._api.resolve import (
-    has_on_demand_pods,
-    traits,
-)
+from fedjob_operator._api.resolve import has_on_demand_pods, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.diagnostics.model_signatures import (
-    compare_evaluations,
-    reported_disagreement,
-)
+from fedjob_operator._core.diagnostics.model_signatures import compare_evaluations, reported_disagreement
 from fedjob_operator._core.diagnostics.round_faults import round_fault
 from fedjob_operator._core.diagnostics.sizing import announced_size, full_volume_advice
 from fedjob_operator._core.diagnostics.transfers import given_up
@@ -37,13 +31,9 @@ from fedjob_operator._core.scheduling.leaving_out import SILENT
 from fedjob_operator._core.scheduling.replacements import with_overdue
 from fedjob_operator._core.scheduling.startup import await_model_url, keep_origin_served
 from fedjob_operator._core.state.actions import Action, ReportFailure, SendSeeds, WatchRound, task_key
-from fedjob_operator._core.state.clients import (
-    indexed_title,
-    own_name,
-)
+from fedjob_operator._core.state.clients import guest_workers, indexed_title, own_name, revision
 from fedjob_operator._core.state.conditions import departed_members, failed, progressing
 from fedjob_operator._core.state.context import Context, Step
-from fedjob_operator._core.state.guests import guest_workers, revision
 from fedjob_operator._core.state.observed import PodRole, PodView
 from fedjob_operator._core.steps.adoption import adopted, missing_objective
 from fedjob_operator._core.steps.convergence import concluded
@@ -58,26 +48,14 @@ from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, 
 from fedjob_operator._core.steps.secure_totals import described
 from fedjob_operator._core.steps.sharing import recalled
 from fedjob_operator._core.steps.survey import conduct
-from fedjob_operator._core.steps.tasks import (
-    failure_report,
-    party_identities,
-    start_task,
-    upload_destination,
-)
+from fedjob_operator._core.steps.tasks import failure_report, party_identities, start_task, upload_destination
 from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import NAMES_CAUSE, Reason
-from fedjob_protocol._codes.routes import (
-    MASKED_PATH,
-)
-from fedjob_protocol._messages.client_api import (
-    Destination,
-)
+from fedjob_protocol._codes.routes import MASKED_PATH
+from fedjob_protocol._messages.client_api import Destination
 from fedjob_protocol._privacy.secure_api import Purpose, Seeds, SumName
 from fedjob_protocol._records.round_states import WITH_ROSTER, RoundState
-from fedjob_protocol.aggregator_api import (
-    AggregatorState,
-    RoundView,
-)
+from fedjob_protocol.aggregator_api import AggregatorState, RoundView
 
 MAX_NAMED: Final = 3
 """Maximum number of missing clients that a message names."""

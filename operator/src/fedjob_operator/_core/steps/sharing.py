@@ -10,13 +10,12 @@ other client's update. If both workers then deliver a client, the aggregator cou
 from collections.abc import Iterable, Sequence
 from statistics import median_low
 
-from fedjob_operator._api.group_training import training_of
-from fedjob_operator._api.guests import Guests
+from fedjob_operator._api.resolve import training_of
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.stateless import is_stateless
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_pods import LayoutEntry
-from fedjob_operator._api.status_rounds import CurrentRound
+from fedjob_operator._api.status_rounds import CurrentRound, Guests
 from fedjob_operator._core.scheduling.deal import deal
 from fedjob_operator._core.state.clients import client_group, clients_per_pod, groups_of, pod_clients
 from fedjob_operator._core.state.context import Context

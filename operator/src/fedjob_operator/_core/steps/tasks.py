@@ -11,17 +11,15 @@ so a client recognises a repeated task, and uploads again without training again
 from collections.abc import Sequence
 from typing import Any
 
-from fedjob_operator._api.group_training import training_of
-from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, traits
+from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, training_of, traits
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_faults import settings_to_read
 from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
 from fedjob_operator._core.scheduling.startup import model_origin, reference_model, served_model
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
-from fedjob_operator._core.state.clients import client_group, pod_clients
+from fedjob_operator._core.state.clients import client_group, pod_clients, revision
 from fedjob_operator._core.state.context import Context
-from fedjob_operator._core.state.guests import revision
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodView
 from fedjob_operator._core.steps.csv_columns import with_columns
 from fedjob_operator._core.steps.hosts import is_host

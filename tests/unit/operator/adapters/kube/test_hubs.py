@@ -13,8 +13,8 @@ from fedjob_operator._adapters.kube.requested_jobs import RequestedJobs
 from fedjob_operator._api.federation_resource import Federation
 from fedjob_operator._api.settings import JobSettings, NetworkSettings, ProgramSettings
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._build.access import registration_policy
 from fedjob_operator._build.hub import HubObjects, revision_of
+from fedjob_operator._build.network import registration_policy
 from fedjob_operator._core.federation.hub import HubObservation, HubStep, next_step, status_of
 from fedjob_operator._core.state.observed import PodPhase, PodRole, PodView
 from fedjob_operator._ports import CallError

@@ -5,11 +5,11 @@ import io
 
 import pytest
 
+from fedjob_operator._api.stateless import has_state_claims
 from fedjob_operator._api.types import dump
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
 from fedjob_operator._core.diagnostics.local_baseline import baseline_after, judged
-from fedjob_operator._core.state.client_state import has_state_claims
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._report.assembly import report_of

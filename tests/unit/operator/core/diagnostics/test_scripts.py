@@ -4,7 +4,7 @@ import pytest
 
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import RecentRound
-from fedjob_operator._core.diagnostics.scripts import is_untrained
+from fedjob_operator._core.diagnostics.round_faults import is_untrained
 from tests.support.builders import a_job, contribution, record
 
 SCRIPT = a_job().clients(2, trainer="train.py")

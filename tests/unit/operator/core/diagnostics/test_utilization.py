@@ -8,11 +8,9 @@ from fedjob._results.utilization import utilization_lines
 from fedjob_aggregator._rounds.abridging import abridged_contributors
 from fedjob_operator._adapters.metrics import OperatorMetrics
 from fedjob_operator._api.giving_way import GivingWay
-from fedjob_operator._api.guests import Guests
-from fedjob_operator._api.silence import SilentClient
 from fedjob_operator._api.status_models import KeptVolume
-from fedjob_operator._api.status_rounds import RecentRound
-from fedjob_operator._api.utilization import Utilization
+from fedjob_operator._api.status_pods import SilentClient
+from fedjob_operator._api.status_rounds import Guests, RecentRound, Utilization
 from fedjob_operator._core.diagnostics.round_time import Activity, round_times
 from fedjob_operator._core.scheduling.pods import plan_pods
 from fedjob_operator._core.state.context import LOCAL, Context

@@ -6,7 +6,7 @@ from fedjob_operator._api.spec import JobCheckpoint
 from fedjob_operator._api.status_models import BestModel, Origin
 from fedjob_operator._api.status_rounds import RecentRound
 from fedjob_operator._api.types import Phase
-from fedjob_operator._build.access import origin_policy
+from fedjob_operator._build.network import origin_policy
 from fedjob_operator._core.scheduling.startup import choose_checkpoint
 from fedjob_operator._core.state.actions import CreatePod, FindOrigin, StartTask
 from fedjob_operator._core.state.conditions import describe, finish

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status_rounds import MAX_PARTICIPATION
 from fedjob_operator._api.types import MAX_CLIENTS, MAX_ROUNDS
-from fedjob_operator._api.utilization import MAX_PARTICIPATION
 from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.context import LOCAL, Context, PodPlan
 from fedjob_operator._core.steps.adoption import adopted
