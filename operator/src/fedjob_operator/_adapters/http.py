@@ -5,13 +5,13 @@ pod's credential, and parses the answer or raises `CallError`. The loop repeats 
 """
 
 import asyncio
-from collections.abc import Callable, Mapping, Sized
+from collections.abc import Callable, Sized
 from contextlib import nullcontext
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from http import HTTPStatus
 from io import BytesIO
-from typing import Any, Final
+from typing import Final
 
 import aiohttp
 from pydantic import BaseModel, ValidationError
@@ -19,7 +19,7 @@ from pydantic import BaseModel, ValidationError
 from fedjob_operator._adapters.connections import Share
 from fedjob_operator._api.problems import path_of
 from fedjob_operator._core.state import actions
-from fedjob_operator._core.state.actions import AnyCall, Call
+from fedjob_operator._core.state.actions import AnyCall
 from fedjob_operator._core.state.roles import PodRole
 from fedjob_operator._ports import CallError
 from fedjob_protocol._codes import routes
@@ -27,13 +27,10 @@ from fedjob_protocol._codes.errors import ProblemDetails, Refusal
 from fedjob_protocol._codes.routes import check_protocol
 from fedjob_protocol._messages.client_api import ClientInfo
 from fedjob_protocol._messages.host_api import Counts
-from fedjob_protocol._messages.party_api import (
-    PartyView,
-    RosterTask,
-)
+from fedjob_protocol._messages.party_api import PartyView, RosterTask
 from fedjob_protocol._messages.pulse import PulseTarget
 from fedjob_protocol._privacy.credentials import credential
-from fedjob_protocol._privacy.tls import verified
+from fedjob_protocol._privacy.tls import TlsError, verified
 from fedjob_protocol._steps.api import StepTask, StepView
 from fedjob_protocol.aggregator_api import AggregatorState, ReplacedClients, RoundLog, RoundView
 from fedjob_protocol.wire import MAX_MESSAGE, Message
@@ -97,39 +94,27 @@ class HttpPrograms:
         return RoundLog(rounds=[view.record] if view.record else [], more=True)
 
     async def _call(self, action: AnyCall, request: _HttpCall) -> Message:
+        url = f"{action.pod.url}{request.path}"
         # Calls to aggregators never wait: they are few, and the job cannot do without them.
         share = None if action.pod.role is PodRole.AGGREGATOR else self.share
         async with share.connection() if share else nullcontext():
-            status, raw, headers = await self._send(action, request)
-        where = f"{request.method} {action.pod.url}{request.path}"
-        check_answer(where, headers)
-        if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise status_error(where, status, raw)
+            raw = await send_request(
+                self.session,
+                request.method,
+                url,
+                token=credential(self.job_key, action.holder),
+                authority=self._authority if url.startswith("https://") else None,
+                via=self.via,
+                body=None if request.body is None else request.body.model_dump_json(by_alias=True),
+                wait=request.wait,
+                most=_max_bytes(request),
+            )
         try:
             return request.answer.model_validate_json(raw)
         except ValidationError as error:
             first = error.errors()[0]
-            problem = f"{path_of(first['loc'])}: {first['msg']}"
-            raise CallError(f"{where}: the answer is not a valid {request.answer.__name__}: {problem}") from error
-
-    async def _send(self, action: Call, request: _HttpCall) -> tuple[int, bytes, Mapping[str, str]]:
-        """Return status, body and headers of the answer."""
-        url = f"{action.pod.url}{request.path}"
-        token = credential(self.job_key, action.holder)
-        body = None if request.body is None else request.body.model_dump_json(by_alias=True)
-        try:
-            target = self._target(url)
-            return await send_request(
-                self.session, request.method, target, token, body=body, wait=request.wait, most=_max_bytes(request)
-            )
-        except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise CallError(f"{request.method} {url}: {type(error).__name__}: {error}") from error
-
-    def _target(self, url: str) -> dict[str, Any]:
-        """Return the URL of a request, and the arguments that verify its server's certificate."""
-        if self.via:
-            return {"url": self.via(url)}
-        return verified(url, self._authority if url.startswith("https://") else None)
+            problem = f"the answer is not a valid {request.answer.__name__}: {path_of(first['loc'])}: {first['msg']}"
+            raise CallError(f"{request.method} {url}: {problem}") from error
 
     @cached_property
     def _authority(self) -> str:
@@ -211,16 +196,19 @@ def _long_poll(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
 async def send_request(
     session: aiohttp.ClientSession,
     method: str,
-    target: Mapping[str, Any],
-    token: str,
+    url: str,
     *,
+    token: str,
+    authority: str | None,
+    via: Callable[[str], str] | None,
     body: str | bytes | None,
     wait: float,
     most: int,
-) -> tuple[int, bytes, Mapping[str, str]]:
-    """Return status, body and headers of an answer of at most ``most`` bytes. ``target`` comes from `verified`.
+) -> bytes:
+    """Return the body of a successful answer of at most ``most`` bytes, or raise `CallError`.
 
-    A body that is text is sent as JSON. ``wait`` is the time that the peer may take in addition to `ANSWER_SECONDS`.
+    The peer's certificate must be from ``authority``, unless ``via`` maps the URL to a proxy. A body that is text is
+    sent as JSON. ``wait`` is the time that the peer may take in addition to `ANSWER_SECONDS`.
     """
     headers = {
         "Accept-Encoding": "identity",  # a small answer could unpack to a large one
@@ -236,12 +224,21 @@ async def send_request(
         data = BytesIO(body)  # aiohttp sends a stream in pieces, without blocking the event loop
     # Not aiohttp's own total limit: it swallows a cancellation in the same iteration of the loop.
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS)
-    # No redirects: they would carry the credential elsewhere.
-    async with (
-        asyncio.timeout(wait + ANSWER_SECONDS),
-        session.request(method, **target, data=data, headers=headers, timeout=timeout, allow_redirects=False) as answer,
-    ):
-        return answer.status, await _read(answer, most), answer.headers
+    where = f"{method} {url.partition('?')[0]}"
+    try:
+        target = verified(via(url)) if via else verified(url, authority)
+        # No redirects: they would carry the credential elsewhere.
+        request = session.request(method, **target, data=data, headers=headers, timeout=timeout, allow_redirects=False)
+        async with asyncio.timeout(wait + ANSWER_SECONDS), request as answer:
+            raw = await _read(answer, most)
+        check_protocol(answer.headers)
+    except (aiohttp.ClientError, OSError, TlsError) as error:
+        raise CallError(f"{where}: {type(error).__name__}: {error}") from error
+    except Refusal as error:
+        raise CallError(f"{error.detail} ({where})", code=error.code) from error
+    if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
+        raise _status_error(where, answer.status, raw)
+    return raw
 
 
 async def _read(response: aiohttp.ClientResponse, most: int) -> bytes:
@@ -264,15 +261,7 @@ def _unusable(response: aiohttp.ClientResponse, problem: str, kind: type[CallErr
     return kind(f"{response.method} {response.url}: the answer {problem}")
 
 
-def check_answer(where: str, headers: Mapping[str, str]) -> None:
-    """Raise `CallError` if an answer comes from a program with another protocol."""
-    try:
-        check_protocol(headers)
-    except Refusal as error:
-        raise CallError(f"{error.detail} ({where})", code=error.code) from error
-
-
-def status_error(where: str, status: int, raw: bytes) -> CallError:
+def _status_error(where: str, status: int, raw: bytes) -> CallError:
     """Return the error for an answer that is not successful."""
     try:
         problem = ProblemDetails.model_validate_json(raw)

@@ -12,14 +12,13 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
-from http import HTTPStatus
 from typing import Final, TypeVar
 from urllib.parse import urlencode
 
 import aiohttp
 from pydantic import ValidationError
 
-from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, check_answer, send_request, status_error
+from fedjob_operator._adapters.http import MAX_ANSWER_BYTES, send_request
 from fedjob_operator._api.resolve import federation_of, project_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.federation.announcements import deletion_path
@@ -36,11 +35,9 @@ from fedjob_protocol._federation.routes import FEDERATION_PATH, FILE_PATH, JOB_P
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.credentials import READER, aggregator_key, credential, model_holder, site_token
-from fedjob_protocol._privacy.tls import TlsError, verified
 from fedjob_protocol.wire import Message
 
 __all__ = ["CallError", "HttpHub", "call_peer", "parse_view"]
-
 log = logging.getLogger(__name__)
 View = TypeVar("View", bound=Message)
 
@@ -200,16 +197,9 @@ async def call_peer(
 ) -> bytes:
     """Return the body of a successful answer of a hub or an aggregator; see `send_request`."""
     url = peer.url + path
-    where = f"{method} {url.partition('?')[0]}"
-    try:
-        target = verified(via(url)) if via else verified(url, peer.authority)
-        status, raw, headers = await send_request(session, method, target, peer.token, body=body, wait=wait, most=most)
-    except (aiohttp.ClientError, OSError, TlsError) as error:
-        raise CallError(f"{where}: {type(error).__name__}: {error}") from error
-    check_answer(where, headers)
-    if status >= HTTPStatus.MULTIPLE_CHOICES:
-        raise status_error(where, status, raw)
-    return raw
+    return await send_request(
+        session, method, url, token=peer.token, authority=peer.authority, via=via, body=body, wait=wait, most=most
+    )
 
 
 def parse_view(kind: type[View], raw: bytes) -> View:

@@ -5,6 +5,7 @@ The command line uses this to check a manifest without a cluster. It builds the 
 
 from collections.abc import Iterator
 
+from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
@@ -48,21 +49,32 @@ def _pods(job: FederatedJob) -> Iterator[tuple[str, Document | ValueError]]:
     metadata = job.metadata.model_copy(update={"uid": job.metadata.uid or "unsubmitted"})
     job = as_accepted(job.model_copy(update={"metadata": metadata}), Platform())
     settings = JobSettings(pod_security="privileged")  # so that building refuses nothing that the callers report
-    for field, role, index in _templates(job):
+    has_servers = job.spec.serve.replicas > 0  # they have the evaluator's template
+    for field, action in sample_pods(job, has_evaluator=needs_evaluator(job) or has_servers):
+        if not field.endswith(".template"):
+            continue
         try:
-            yield field, build_pod(job, CreatePod(role=role, index=index, ordinal=0), settings)
+            yield field, build_pod(job, action, settings)
         except ValueError as error:
             yield field, error
 
 
-def _templates(job: FederatedJob) -> Iterator[tuple[str, PodRole, int]]:
-    """Yield the field of each template that is in use, with the role and index of its first pod."""
-    if job.spec.aggregator.template:
-        yield "spec.aggregator.template", PodRole.AGGREGATOR, 0
-    for position, (indices, group) in enumerate(groups_of(job)):
-        if group.template and indices.count:
-            yield f"spec.clientGroups[{position}].template", PodRole.CLIENT, indices.first
-    if job.spec.evaluation.template and (needs_evaluator(job) or job.spec.serve.replicas):
-        yield "spec.evaluation.template", PodRole.EVALUATOR, 0
-    if destination_of(job.spec, on_cluster=True):
-        yield "spec.results.template", PodRole.RESULTS, 0
+def sample_pods(job: FederatedJob, *, has_evaluator: bool) -> Iterator[tuple[str, CreatePod]]:
+    """Yield one pod of each kind, with the part of the spec that defines it."""
+    spec = job.spec
+    yield _field("spec.aggregator", spec.aggregator), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0)
+    for entry, group in groups_of(job):
+        if entry.count and group.external is None:
+            path = f"spec.clientGroups[{spec.client_groups.index(group)}]"
+            yield _field(path, group), CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
+    if has_evaluator:
+        yield _field("spec.evaluation", spec.evaluation), CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)
+    if needs_preparation(spec.code):
+        yield "spec.code", CreatePod(role=PodRole.CODE, index=0, ordinal=0)
+    if destination_of(spec, on_cluster=True):
+        yield _field("spec.results", spec.results), CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)
+
+
+def _field(path: str, section: object) -> str:
+    """Return the field to blame for a refused pod: the template of its section, if the manifest has one."""
+    return f"{path}.template" if getattr(section, "template", None) else path

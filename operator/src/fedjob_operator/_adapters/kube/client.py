@@ -98,8 +98,9 @@ class KubeClient:
             raise
 
     async def read(self, path: str) -> Document:
-        """Return a document of the server that is not an object, such as its OpenAPI."""
-        return await self._retried(asyncio.Semaphore(), "get", path, query=None, body=None)
+        """Return a document of the server that is not an object, such as the OpenAPI that every account may read."""
+        flow = self._flows.setdefault(("get", None, None), asyncio.Semaphore(FLOW_LIMIT))
+        return await self._retried(flow, "get", path, query=None, body=None)
 
     async def list(
         self, kind: Kind, namespace: str | None, *, labels: str = "", fields: str = "", limit: int | None = None
@@ -182,12 +183,6 @@ class KubeClient:
             if error.is_absent or error.is_conflict:
                 return None
             raise
-
-    async def schemas(self, group_version: str) -> Document:
-        """Return the OpenAPI schemas of an API group by name. By default, every account may read them."""
-        flow = self._flows.setdefault(("get", None, None), asyncio.Semaphore(FLOW_LIMIT))
-        answer = await self._retried(flow, "get", f"/openapi/v3/apis/{group_version}", query=None, body=None)
-        return as_object(as_object(answer.get("components")).get("schemas"))
 
     async def _request(
         self, verb: str, kind: Kind, namespace: str | None, name: str = "", *, query: Query = None, body: Body = None

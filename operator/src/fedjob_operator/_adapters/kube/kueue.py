@@ -89,10 +89,11 @@ def _most_shapes(pods: list[Document]) -> int:
 async def _limit(api: KubeClient) -> int | None:
     for version in ("v1beta2", "v1beta1"):
         try:
-            schema = await api.schemas(f"kueue.x-k8s.io/{version}")
+            schema = await api.read(f"/openapi/v3/apis/kueue.x-k8s.io/{version}")
         except ApiRefusedError:
             continue
-        for key in (f"io.x-k8s.kueue.{version}.Workload", "properties", "spec", "properties", "podSets"):
+        workload = f"io.x-k8s.kueue.{version}.Workload"
+        for key in ("components", "schemas", workload, "properties", "spec", "properties", "podSets"):
             schema = as_object(schema.get(key))
         return schema.get("maxItems")
     return None

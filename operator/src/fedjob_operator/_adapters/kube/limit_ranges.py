@@ -17,9 +17,6 @@ log = logging.getLogger(__name__)
 
 async def settings_in(api: KubeClient, namespace: str, settings: JobSettings) -> JobSettings:
     """Return the settings for the pods of a namespace. Raises `ApiUnavailableError`."""
-    has_default_resources = bool(settings.client.resources or settings.aggregator.resources or settings.gpu)
-    if not has_default_resources:
-        return settings
     try:
         limit_ranges = await api.list(LIMIT_RANGES, namespace)
         return within(settings, limit_ranges)

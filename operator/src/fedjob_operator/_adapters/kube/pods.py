@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from fedjob_operator._adapters.kube.admission import sample_pods
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.data_claims import claim_problem
 from fedjob_operator._adapters.kube.documents import (
@@ -37,10 +38,8 @@ from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
 from fedjob_operator._adapters.kube.quotas import unmet_quota
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
-from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
-from fedjob_operator._api.results import destination_of
 from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import KeptVolume, Serving
@@ -216,7 +215,10 @@ class KubePods:
         """Validate one pod of each kind with a dry run. Then take the volume that a new job continues."""
         self._namespace_settings = None
         settings = await self._settings_in_namespace()
-        dry_runs = [self._dry_run(job, where, action, settings) for where, action in _samples(job)]
+        dry_runs = [
+            self._dry_run(job, where, action, settings)
+            for where, action in sample_pods(job, has_evaluator=needs_evaluator(job))
+        ]
         refusals = [answer for answer in await asyncio.gather(*dry_runs) if answer]
         problem = unmet_quota(refusals) or next(iter(refusals), None)
         problem = problem or await shape_problem(self.api, job, settings)
@@ -321,30 +323,6 @@ class KubePods:
         # A claim may have no owner, so that it outlives its job.
         has_owner = bool(meta(document).get("ownerReferences"))
         return job_of(document) == self.key or (not has_owner and label(document, JOB_UID_LABEL) == self.key.uid)
-
-
-def _samples(job: FederatedJob) -> list[tuple[str, CreatePod]]:
-    """Return one pod of each kind with the part of the spec that defines it."""
-    spec = job.spec
-    samples = [(_field("spec.aggregator", spec.aggregator), CreatePod(role=PodRole.AGGREGATOR, index=0, ordinal=0))]
-    for entry in job.status.layout:
-        position = next(number for number, group in enumerate(job.spec.client_groups) if group.name == entry.group)
-        if entry.count and job.spec.client_groups[position].external is None:
-            action = CreatePod(role=PodRole.CLIENT, index=entry.first, ordinal=0)
-            samples.append((_field(f"spec.clientGroups[{position}]", spec.client_groups[position]), action))
-    if needs_evaluator(job):
-        action = CreatePod(role=PodRole.EVALUATOR, index=0, ordinal=0)
-        samples.append((_field("spec.evaluation", spec.evaluation), action))
-    if needs_preparation(spec.code):
-        samples.append(("spec.code", CreatePod(role=PodRole.CODE, index=0, ordinal=0)))
-    if destination_of(job.spec, on_cluster=True):
-        samples.append((_field("spec.results", spec.results), CreatePod(role=PodRole.RESULTS, index=0, ordinal=0)))
-    return samples
-
-
-def _field(path: str, section: object) -> str:
-    """Return the field to blame for a refused pod: the template of its section, if the manifest has one."""
-    return f"{path}.template" if getattr(section, "template", None) else path
 
 
 def _has_rounds(status: FederatedJobStatus) -> bool:

@@ -15,11 +15,11 @@ class WithKueue(FakeApi):
         super().__init__()
         self.limit, self.version = limit, version
 
-    async def schemas(self, group_version):
-        if group_version != f"kueue.x-k8s.io/{self.version}":
+    async def read(self, path):
+        if path != f"/openapi/v3/apis/kueue.x-k8s.io/{self.version}":
             raise absent()
         spec = {"properties": {"podSets": {"maxItems": self.limit}}}
-        return {f"io.x-k8s.kueue.{self.version}.Workload": {"properties": {"spec": spec}}}
+        return {"components": {"schemas": {f"io.x-k8s.kueue.{self.version}.Workload": {"properties": {"spec": spec}}}}}
 
 
 def shaped(count, annotations=None, **fields):
