@@ -8,7 +8,7 @@ import pytest
 import torch
 from torch.nn.functional import cross_entropy
 
-from fedjob_operator._core.scheduling.selection import training_seed
+from fedjob_protocol._numerics.seeds import training_seed
 from tests.adapters import zoo
 from tests.support.runs import Folder, fedjob, manifest, write_manifest
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_operator._core.scheduling.selection import training_seed
+from fedjob_protocol._numerics.seeds import training_seed
 from tests.integration.cli.test_run_standbys import kill_leader, leader_of, records
 from tests.support.packings import completed, packed_job
 from tests.support.runs import Folder, fedjob, live_run

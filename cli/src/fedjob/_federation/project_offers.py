@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 from fedjob._errors import UsageError
 from fedjob._manifest.request import Offers
 from fedjob_operator._api.resolve import algorithm_name, project_of, sites_of
-from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.workload import built_in_model_name
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_protocol._federation.catalogue import OfferedColumn, SiteOffer
 from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.project_api import ProjectView

@@ -41,8 +41,8 @@ from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import num_clients
 from fedjob_operator._api.types import Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.scheduling.selection import init_seed
 from fedjob_operator._validation.changes import immutable_changes
+from fedjob_protocol._numerics.seeds import init_seed
 from fedjob_protocol._runtime.forkserver import ForkServer
 from fedjob_protocol._runtime.system import FLOWER_NEEDS_FORK, IS_UNIX
 

@@ -13,9 +13,9 @@ from pydantic import BaseModel
 
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_name
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name, independent_strategy
+from fedjob_operator._api.workload import independent_strategy
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.units import Columns
 from fedjob_protocol._registry.workloads import part_of_job

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeAlias
 
 from fedjob._results.inputs import Inputs
+from fedjob_operator._api.spec import built_in_model_name
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._report.document import Report
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._federation.catalogue import OfferedColumn

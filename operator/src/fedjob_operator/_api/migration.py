@@ -9,9 +9,8 @@ from functools import reduce
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, scripts_of, traits
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.types import Document, as_object, dump
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_protocol.training import Optimizer
 
 _FORMER_DEFAULTS: Final[Document] = {

@@ -20,10 +20,17 @@ from typing import Annotated, Any, Final, TypeAlias
 
 from pydantic import Field
 
-from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, LearningRateSchedule, Strategy, Training
+from fedjob_operator._api.spec import (
+    ClientGroup,
+    FederatedJobSpec,
+    LearningRateSchedule,
+    Strategy,
+    Training,
+    built_in_model_name,
+)
 from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
-from fedjob_operator._api.workload import built_in_model_name, strategy_rules_of
+from fedjob_operator._api.workload import strategy_rules_of
 from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
@@ -240,6 +247,12 @@ def built_in_data(spec: FederatedJobSpec, group: ClientGroup) -> str | None:
 def has_flower_app(spec: FederatedJobSpec) -> bool:
     """Return whether the trainer of any group is a Flower app."""
     return any(group.trainer.startswith(FLOWER_PACKAGE) for group in spec.client_groups if group.trainer)
+
+
+def has_server_app(spec: FederatedJobSpec) -> bool:
+    """Return whether a running ServerApp of Flower sends the settings, and combines the metrics."""
+    # Only a job that a ServerApp has started has the parameter `stage`: its number among the jobs of that app.
+    return has_flower_app(spec) and "stage" in spec.model.parameters
 
 
 def script_of(group: ClientGroup) -> ScriptCommand | None:

@@ -531,7 +531,7 @@ class FederatedJobSpec(Message):
     def model_post_init(self, _context: Any, /) -> None:
         """Write out the defaults that the CRD cannot state, so that a stored spec keeps them."""
         given = self.training.model_fields_set
-        model = self._built_in_model()
+        model = built_in_model_name(self)
         optimizer = self.training.optimizer if "optimizer" in given else None
         defaults = training_defaults(model, self.model.parameters, optimizer)
         if model_traits(model).data_set and "learning_rate" not in given:
@@ -550,8 +550,12 @@ class FederatedJobSpec(Message):
 
     def has_default_rate(self) -> bool:
         """Return whether the learning rate is the default for the model and the optimizer."""
-        defaults = training_defaults(self._built_in_model(), self.model.parameters, self.training.optimizer)
+        defaults = training_defaults(built_in_model_name(self), self.model.parameters, self.training.optimizer)
         return bool(self.training.learning_rate == defaults["learning_rate"])
 
-    def _built_in_model(self) -> str | None:
-        return self.model.name if any(group.trainer is None for group in self.client_groups) else None
+
+def built_in_model_name(spec: FederatedJobSpec) -> str | None:
+    """Return the name of the job's model; ``None`` if all groups have custom trainers, which may use any name."""
+    if any(group.trainer is None for group in spec.client_groups):
+        return spec.model.name
+    return None

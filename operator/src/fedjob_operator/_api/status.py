@@ -19,6 +19,7 @@ from fedjob_operator._api.status_models import (
     Metric,
     ModelSize,
     Origin,
+    Recovery,
     ResultsStatus,
     Serving,
     TrainingEnd,
@@ -223,6 +224,11 @@ class FederatedJobStatus(Answer):
     completion_time: Time | None = None
     """Time at which the job became Complete or Failed."""
 
+    @property
+    def recovery(self) -> Recovery | None:
+        """The round that began from the best model after a divergence, if any."""
+        return self.divergence.recovery if self.divergence else None
+
     def condition(self, kind: str) -> Condition | None:
         """Return the condition of a type, if there is one."""
         return next((item for item in self.conditions if item.type == kind), None)
@@ -231,6 +237,11 @@ class FederatedJobStatus(Answer):
         """Return whether the condition of a type is True."""
         condition = self.condition(kind)
         return condition is not None and condition.status is ConditionStatus.TRUE
+
+
+def has_reached_round_1(status: FederatedJobStatus) -> bool:
+    """Return whether the status has had the intent of round 1, which need not be open yet."""
+    return status.rounds.committed > 0 or (status.current_round is not None and status.current_round.number > 0)
 
 
 def has_opened_round_1(status: FederatedJobStatus) -> bool:

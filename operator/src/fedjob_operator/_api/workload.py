@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar, Literal
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.types import Document
 from fedjob_protocol._privacy.settings import Privacy
 from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
@@ -71,13 +71,6 @@ class WorkloadRules:
     def planned_rounds(self, spec: FederatedJobSpec, /) -> int | None:
         """Return the number of rounds that progress is measured against; ``None`` if it is not known in advance."""
         return spec.rounds
-
-
-def built_in_model_name(spec: FederatedJobSpec) -> str | None:
-    """Return the name of the job's model; ``None`` if all groups have custom trainers, which may use any name."""
-    if any(group.trainer is None for group in spec.client_groups):
-        return spec.model.name
-    return None
 
 
 def rules_of(spec: FederatedJobSpec) -> WorkloadRules:

@@ -19,6 +19,7 @@ from fedjob_operator._api.resolve import (
 )
 from fedjob_operator._api.same_rows import same_rows
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.status import has_reached_round_1
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.names import SERVER_ROLE
 from fedjob_operator._core.diagnostics.local_baseline import goal_of
@@ -208,8 +209,6 @@ def ledger_variables(job: FederatedJob, *, is_first_pod: bool = False) -> dict[s
 
     Only a client that cannot have trained gets it. Any other must find its ledger, or it would spend its budget twice.
     """
-    current = job.status.current_round
-    has_trained = job.status.rounds.committed > 0 or (current is not None and current.number > 0)
     needs_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD) is not None
-    is_new = is_first_pod or not has_trained
+    is_new = is_first_pod or not has_reached_round_1(job.status)
     return {NEW_LEDGER_VARIABLE: "1"} if needs_ledger and is_new else {}

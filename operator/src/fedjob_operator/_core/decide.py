@@ -20,13 +20,12 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, traits
+from fedjob_operator._api.resolve import has_on_demand_pods, min_clients
 from fedjob_operator._api.status import FederatedJobStatus, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.copied_data import compare_rows
 from fedjob_operator._core.diagnostics.model_signatures import compare_announced
-from fedjob_operator._core.diagnostics.round_faults import UNTRAINED, ends_untrained
 from fedjob_operator._core.diagnostics.sizing import with_needed_memory
 from fedjob_operator._core.federation.admission import await_admission, with_admitted_members
 from fedjob_operator._core.federation.announcements import announcements, publish
@@ -40,7 +39,7 @@ from fedjob_operator._core.lifecycle.acceptance import (
     spec_drift,
     status_error,
 )
-from fedjob_operator._core.lifecycle.continuation import begin_continuation, replay
+from fedjob_operator._core.lifecycle.continuation import replay
 from fedjob_operator._core.lifecycle.delivery import (
     as_complete,
     check_destination,
@@ -75,22 +74,15 @@ from fedjob_operator._core.scheduling.silence import follow_pulses
 from fedjob_operator._core.scheduling.startup import await_origin, resume, suspend, wait_to_retry, watch_startup
 from fedjob_operator._core.state.actions import Call
 from fedjob_operator._core.state.clients import has_external
-from fedjob_operator._core.state.conditions import (
-    describe,
-    failed,
-    finish,
-    is_finished,
-    is_suspended,
-    judged,
-    refusing_members,
-)
+from fedjob_operator._core.state.conditions import describe, failed, is_finished, is_suspended, judged, refusing_members
 from fedjob_operator._core.state.context import LOCAL, Context, Platform, Step
 from fedjob_operator._core.state.observed import Observed, PodPhase, PodView, after
 from fedjob_operator._core.state.sites import num_gone, with_awaited
 from fedjob_operator._core.steps.absence import heed_absence
 from fedjob_operator._core.steps.budget import with_committed_epsilon
+from fedjob_operator._core.steps.convergence import completed
 from fedjob_operator._core.steps.csv_columns import compare_columns
-from fedjob_operator._core.steps.divergence import diverges, final_divergence
+from fedjob_operator._core.steps.divergence import diverges
 from fedjob_operator._core.steps.held_up import with_wait_reason
 from fedjob_operator._core.steps.intents import intend, recover
 from fedjob_operator._core.steps.progress import without_stale_progress
@@ -345,7 +337,9 @@ def _advance(context: Context) -> Step:
     assert state is not None
     if status.volume and status.start_time is None:
         can_start, waits_until = may_start(context)
-        return begin_continuation(context, can_start, waits_until)
+        if not can_start and not has_on_demand_pods(context.spec):
+            return Step(status=status, wake_at=waits_until)
+        return Step(status=status.model_copy(update={"start_time": context.now, "startup": None}))
     waiting = await_gpus(context) or await_sites(context) or heed_absence(context)
     step = waiting or Step(status=status)
     if status.current_round is not None and not waiting:
@@ -382,7 +376,7 @@ def _between_rounds(context: Context, step: Step) -> Step:
         return step
     direction = context.seen.direction  # set if a Flower ServerApp asks for each round
     if ending := completion(context.spec, status, direction):
-        return _complete(context, status, *ending)
+        return Step(status=completed(context, status, *ending))
     if failure := too_few_left(context):
         return failed(context, status, *failure)
     if direction and direction.round <= status.rounds.committed:
@@ -394,18 +388,6 @@ def _between_rounds(context: Context, step: Step) -> Step:
         if not can_start:
             return step.waking(waits_until)
     return intend(context, status)
-
-
-def _complete(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> Step:
-    """End a job that has no further round. It fails if its last model is no valid result."""
-    if traits(context.spec).stops_itself:
-        # Such an algorithm ends the job in its last round. It only gets here if spec.rounds was lowered meanwhile.
-        return failed(context, status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence")
-    if divergence := final_divergence(context.spec, status):
-        return failed(context, status, Reason.DIVERGED, divergence)
-    if ends_untrained(status):
-        return failed(context, status, Reason.MODEL_UNCHANGED, UNTRAINED)
-    return Step(status=finish(status, failed=False, reason=reason, message=message, now=context.now))
 
 
 def may_start(context: Context) -> tuple[bool, datetime | None]:

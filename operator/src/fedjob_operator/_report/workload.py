@@ -8,8 +8,8 @@ template, figures and CSV lines of that content. Both the operator and the comma
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
+from fedjob_operator._api.spec import built_in_model_name
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure, forest_figures, performance_figures

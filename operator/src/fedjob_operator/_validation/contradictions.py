@@ -30,9 +30,8 @@ from fedjob_operator._api.resolve import (
     project_of,
     traits,
 )
-from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, OnSilence, count_of
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.gpus import gpu_contradictions

@@ -15,6 +15,7 @@ from fedjob_operator._api.resolve import (
     clients_per_round,
     federation_group,
     federation_of,
+    has_server_app,
     is_secure,
     min_clients,
     min_reports,
@@ -25,7 +26,6 @@ from fedjob_operator._api.resolve import (
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._privacy.settings import MIN_PARTIES
-from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 
 ONLY_AT_SITES: Final = "is not allowed for external groups, except those of a federation without a project"
 NEEDS_DIGEST: Final = (
@@ -73,10 +73,7 @@ def unapprovable(spec: FederatedJobSpec, *, on_cluster: bool) -> Iterator[Proble
     if project_of(spec):
         yield from _project_problems(spec)
     yield from _image_problems(spec)
-    trainer_modules = {group.trainer.partition(":")[0] for group in spec.client_groups if group.trainer}
-    # Only a run that a Flower ServerApp directs has the model parameter "stage".
-    has_server_app = FLOWER_PACKAGE in trainer_modules and "stage" in spec.model.parameters
-    if has_server_app:
+    if has_server_app(spec):
         cause = "a ServerApp chooses the settings of each round, so the sites of a federation cannot approve them"
         yield Problem("spec.clientGroups", f"{cause}; run the app as a manifest, from `fedjob init --flower`")
     starts_from_file = spec.model.init_from is not None and spec.model.init_from.federated_job is None

@@ -12,9 +12,9 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob_operator._api.problems import UNKNOWN, Problem, field_names, not_built_in, problems_of
 from fedjob_operator._api.resolve import SCHEDULES, CosineSchedule, evaluation_modes, schedule_of
-from fedjob_operator._api.spec import FederatedJobSpec, LearningRateSchedule
+from fedjob_operator._api.spec import FederatedJobSpec, LearningRateSchedule, built_in_model_name
 from fedjob_operator._api.types import EvaluationMode
-from fedjob_operator._api.workload import built_in_model_name, rules_of
+from fedjob_operator._api.workload import rules_of
 from fedjob_operator._validation.training import torch_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
 from fedjob_protocol._tables.summary import IMAGES, TEXTS

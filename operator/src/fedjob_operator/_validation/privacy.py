@@ -21,6 +21,7 @@ from fedjob_operator._api.resolve import (
     group_capacity,
     group_size,
     has_on_demand_pods,
+    has_server_app,
     is_secure,
     lacks_sites,
     min_reports,
@@ -28,10 +29,10 @@ from fedjob_operator._api.resolve import (
     scripts_of,
     update_weighting,
 )
-from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
+from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.types import EvaluationMode, as_object, count_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import WorkloadRules, built_in_model_name
+from fedjob_operator._api.workload import WorkloadRules
 from fedjob_operator._validation.traits import PRIVACY_RULES, broken_rules
 from fedjob_protocol._privacy.settings import MAX_PARTIES, Differential, Privacy, PrivacyUnit
 from fedjob_protocol._registry.builtin import MODEL_TRAITS
@@ -213,9 +214,7 @@ def _most_packed(spec: FederatedJobSpec) -> FederatedJobSpec:
 
 def _strategy_problems(spec: FederatedJobSpec, privacy: Privacy) -> Iterator[Problem]:
     yield from broken_rules(spec, PRIVACY_RULES)
-    # Only a run that a Flower ServerApp directs has the model parameter "stage".
-    has_server_app = spec.client_groups[0].trainer == _FLOWER and "stage" in spec.model.parameters
-    if has_server_app and not privacy.of_unit(PrivacyUnit.RECORD):  # that unit refuses every Flower app below
+    if has_server_app(spec) and not privacy.of_unit(PrivacyUnit.RECORD):  # that unit refuses every Flower app below
         message = f"a Flower app's ServerApp reads each reply, so it cannot run with {_EITHER}"
         yield Problem("spec.privacy", f"{message}; run the app as a manifest, from `fedjob init --flower`")
 

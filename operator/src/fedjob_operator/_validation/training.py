@@ -12,8 +12,8 @@ from typing import Final
 
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import algorithm_title, has_flower_app, scripts_of, traits
-from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.workload import built_in_model_name, rules_of, strategy_rules_of
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
+from fedjob_operator._api.workload import rules_of, strategy_rules_of
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.builtin import MODEL_TRAITS, MODELS
 

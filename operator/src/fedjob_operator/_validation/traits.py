@@ -24,6 +24,7 @@ from fedjob_operator._api.resolve import (
     clients_per_round,
     group_capacity,
     has_on_demand_pods,
+    has_server_app,
     is_secure,
     min_clients,
     min_reports,
@@ -101,11 +102,6 @@ def _has_adapter(group: ClientGroup, *modules: str) -> bool:
     """Return whether a group's trainer, named as ``module:Class``, is from one of these modules."""
     module, _, _ = (group.trainer or "").partition(":")
     return module in modules
-
-
-def _has_server_app(spec: FederatedJobSpec, group: ClientGroup) -> bool:
-    """Return whether a Flower ServerApp directs a group. Only such a run has the model parameter ``stage``."""
-    return _has_adapter(group, FLOWER_PACKAGE) and "stage" in spec.model.parameters
 
 
 def _lacks_table(spec: FederatedJobSpec, group: ClientGroup) -> bool:
@@ -214,7 +210,7 @@ TRAINING_RULES: Final = (
     ),
     Rule(
         lambda traits: traits.has_site_code,
-        _groups(".trainer", _has_server_app),
+        _groups(".trainer", lambda spec, group: has_server_app(spec) and _has_adapter(group, FLOWER_PACKAGE)),
         "cannot be directed by a ServerApp; run the app as a manifest, from `fedjob init --flower`",
     ),
 )

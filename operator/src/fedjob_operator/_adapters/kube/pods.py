@@ -41,7 +41,7 @@ from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, 
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.settings import JobSettings
-from fedjob_operator._api.status import FederatedJobStatus
+from fedjob_operator._api.status import has_reached_round_1
 from fedjob_operator._api.status_models import KeptVolume, Serving
 from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import EXTENDED_LABEL, JOB_UID_LABEL, FederatedJob
@@ -275,7 +275,7 @@ class KubePods:
             documents.append((SECRETS, token_secret(job, self.job_key, READER_SECRET)))
             if has_external(job) and not federation_of(job.spec):
                 documents.append((SECRETS, token_secret(job, self.job_key, REGISTRATION_SECRET)))
-        has_rounds = self._keeps_volumes or _has_rounds(job.status)
+        has_rounds = self._keeps_volumes or has_reached_round_1(job.status)
         claim = aggregator_claim(job, action.index, has_rounds=has_rounds) if is_aggregator else None
         if claim is not None and not is_finished(job.status):  # a new, empty volume is of no use to a finished job
             documents.append((CLAIMS, claim))
@@ -323,11 +323,6 @@ class KubePods:
         # A claim may have no owner, so that it outlives its job.
         has_owner = bool(meta(document).get("ownerReferences"))
         return job_of(document) == self.key or (not has_owner and label(document, JOB_UID_LABEL) == self.key.uid)
-
-
-def _has_rounds(status: FederatedJobStatus) -> bool:
-    """Return whether round 1 was started."""
-    return status.rounds.committed > 0 or (status.current_round is not None and status.current_round.number > 0)
 
 
 def _is_quota(error: ApiRefusedError) -> bool:

@@ -16,7 +16,7 @@ from fedjob_operator._adapters.kube.documents import CLAIMS, JOBS, PODS, SERVICE
 from fedjob_operator._api.common_metadata import CommonMetadata
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
-from fedjob_operator._api.status_models import KeptVolume, Recovery
+from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
 from fedjob_operator._api.v1alpha1 import JOB_LABEL, JOB_UID_LABEL, KIND, ROLE_LABEL, FederatedJob
 from fedjob_operator._api.volumes import (
@@ -68,7 +68,7 @@ class Volumes:
 
     def is_kept(self, job: FederatedJob) -> bool:
         """Return whether `keep` has nothing new to write."""
-        return self.recorded == (job.metadata.generation, _recovery(job))
+        return self.recorded == (job.metadata.generation, job.status.recovery)
 
     async def keep(self, job: FederatedJob) -> None:
         """Annotate the claims with the job, and the job with its first claim.
@@ -76,10 +76,9 @@ class Volumes:
         All claims also lose their owner reference, unless the spec says that they are deleted with the job.
         """
         status = job.status
-        recovery = _recovery(job)
         names = tuple(claim_name(job, index) for index in range(job.spec.aggregator.replicas))
         first_job = status.volume.job if status.volume else self._key.name
-        volume = KeptVolume(claims=names, job=first_job, job_uid=job.training_uid, recovery=recovery)
+        volume = KeptVolume(claims=names, job=first_job, job_uid=job.training_uid, recovery=status.recovery)
         client_claims = await self._client_claims(volume)
         for claim in client_claims:
             await self._write(job, claim, {}, ends_with_job=_deletes_claims(job))
@@ -98,7 +97,7 @@ class Volumes:
             if label(claim, MANAGED_BY_LABEL) == MANAGER:  # the chart's admission policy protects all others
                 await self._write_holder(job, claim, record, may_own=True)
         await self._annotate_job(job, names[0])
-        self.recorded = job.metadata.generation, recovery
+        self.recorded = job.metadata.generation, status.recovery
 
     async def _annotate_job(self, job: FederatedJob, claim: str) -> None:
         annotations = job.metadata.annotations
@@ -296,10 +295,6 @@ def _state_prefix(volume: KeptVolume) -> str:
 def _state_indices(volume: KeptVolume, claims: Iterable[Document]) -> tuple[int, ...]:
     endings = (name_of(claim).removeprefix(_state_prefix(volume)) for claim in claims)
     return tuple(sorted(int(ending) for ending in endings if ending.isdecimal()))
-
-
-def _recovery(job: FederatedJob) -> Recovery | None:
-    return job.status.divergence.recovery if job.status.divergence else None
 
 
 def _is_restored(claim: Document) -> bool:

@@ -3,12 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import has_flower_app, learning_rate, takes_mean, traits
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.resolve import has_flower_app, has_server_app, learning_rate, takes_mean, traits
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name
-from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED, has_server_app
+from fedjob_operator._core.diagnostics.round_warnings import MAX_NAMED
 from fedjob_operator._core.state.clients import client_titles, groups_of
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
@@ -54,7 +53,7 @@ def round_fault(job: FederatedJob, record: RoundRecord) -> tuple[Reason, str] | 
 def settings_to_read(job: FederatedJob, number: int) -> Mapping[str, tuple[str, str]]:
     """Return the entries of `SETTINGS` that fail the job if a trainer ignores them in a round."""
     spec = job.spec
-    if number == 0 or has_server_app(job):
+    if number == 0 or has_server_app(job.spec):
         return {}
     if number > 1:  # a trainer may keep what it has read in round 1; only a schedule has to be read again
         return SCHEDULE if learning_rate(spec, number) != learning_rate(spec, 1) else {}
@@ -82,7 +81,7 @@ def _ignored_settings(job: FederatedJob, record: RoundRecord) -> str | None:
 def _idle_trainers(job: FederatedJob, record: RoundRecord) -> str | None:
     """Find the trainers that show no sign of a training. One that has converged still has metrics."""
     spec = job.spec
-    has_other_use = spec.model.exclude or spec.strategy.name not in STRATEGIES or has_server_app(job)
+    has_other_use = spec.model.exclude or spec.strategy.name not in STRATEGIES or has_server_app(job.spec)
     # Round 1 may only evaluate or warm up, and a robust strategy expects some clients to be faulty.
     if record.round < 2 or has_other_use or not takes_mean(spec.strategy):
         return None

@@ -8,7 +8,7 @@ into messages for the status, each with its remedy.
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from fedjob_operator._api.resolve import has_flower_app, num_clients, takes_mean
+from fedjob_operator._api.resolve import has_server_app, num_clients, takes_mean
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import client_titles, groups_of, site_name
 from fedjob_protocol._records.provenance import MAX_LISTED, Discrepancy
@@ -47,19 +47,13 @@ def _has_custom_trainer(job: FederatedJob, client: int) -> bool:
     return any(group.trainer for entry, group in groups_of(job) if entry.first <= client < entry.first + entry.count)
 
 
-def has_server_app(job: FederatedJob) -> bool:
-    """Return whether a running ServerApp of Flower sends the settings, and combines the metrics."""
-    # Only a job that a ServerApp has started has the parameter `stage`: its number among the jobs of that app.
-    return has_flower_app(job.spec) and "stage" in job.spec.model.parameters
-
-
 def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:
     zero_updates = list(record.contributors)
     if not record.is_zero_total:  # with secure aggregation, only the sum is known, and then all count
         zero_updates = [update for update in zero_updates if Notice.ZERO_UPDATE in (update.notices or ())]
     if record.round > 1:  # a built-in model that stops moving has converged
         zero_updates = [update for update in zero_updates if _has_custom_trainer(job, update.client)]
-    if has_server_app(job):  # in a round that only evaluates, clients send zeros with one example as a placeholder
+    if has_server_app(job.spec):  # in a round that only evaluates, clients send zeros with one example as a placeholder
         zero_updates = [update for update in zero_updates if update.examples != 1]
     if not zero_updates:
         return None
@@ -79,7 +73,7 @@ def _unweighted_evaluation(job: FederatedJob, record: RoundRecord) -> str | None
         is_in_mean = evaluation.metrics or is_in_masked_sum
         if is_in_mean and evaluation.examples is None and _has_custom_trainer(job, evaluation.client):
             clients.append(evaluation.client)
-    if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or has_server_app(job):
+    if not clients or num_clients(job.spec) == 1 or not takes_mean(job.spec.strategy) or has_server_app(job.spec):
         return None
     return (
         f"the mean of the metrics is not weighted by examples, since their number is not known at "

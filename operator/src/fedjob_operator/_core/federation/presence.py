@@ -7,7 +7,6 @@ A member is the client process that a federation's site starts for one job. The 
 pass, before it drives the round.
 """
 
-from dataclasses import replace
 from datetime import datetime
 from math import ceil
 
@@ -141,4 +140,4 @@ def without_sites(context: Context) -> Context:
         return context
     status = _after_wait(context, federation) if federation.is_waiting else context.status
     status = with_federation(status, admitted_at=None)
-    return replace(context, job=context.job.model_copy(update={"status": status}))
+    return context.with_status(status)

@@ -77,7 +77,7 @@ def accept(context: Context) -> Step:
     if is_edited and status.volume is None:
         # A corrected job lists its sites again, and has its full time.
         status = status.model_copy(update={"federation": None, "startup": None})
-        context = replace(context, job=context.job.model_copy(update={"status": status}))
+        context = context.with_status(status)
     step = _try_to_accept(context)
     is_accepted = bool(step.status.layout)
     if is_accepted or is_finished(step.status):

@@ -8,23 +8,19 @@ The decision calls `replay` in each pass until the log is read. The job shows it
 job on the volume, so neither the volume nor the personal layers of members need a rewrite.
 """
 
-from dataclasses import replace
-from datetime import datetime
-
-from fedjob_operator._api.resolve import federation_of, has_on_demand_pods
+from fedjob_operator._api.resolve import federation_of
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_models import KeptVolume
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.volumes import VolumeRecord
-from fedjob_operator._core.diagnostics.round_faults import UNTRAINED, ends_untrained
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.actions import ReadRounds
 from fedjob_operator._core.state.conditions import aggregator_status, failed, finish, is_finished, progressing
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.sites import with_sites
 from fedjob_operator._core.steps.adoption import adopted
-from fedjob_operator._core.steps.convergence import concluded
-from fedjob_operator._core.steps.divergence import diverges, final_divergence, recovered
+from fedjob_operator._core.steps.convergence import completed, concluded
+from fedjob_operator._core.steps.divergence import diverges, recovered
 from fedjob_operator._core.steps.stopping import completion
 from fedjob_operator._core.steps.survey import recorded_survey
 from fedjob_protocol._codes.reasons import Reason
@@ -88,13 +84,6 @@ def replay(context: Context, volume: KeptVolume) -> Step:
     return Step(status=progressing(context, status, Reason.STARTING, message, holds=False))
 
 
-def begin_continuation(context: Context, may_start: bool, at: datetime | None) -> Step:  # noqa: FBT001 - a result
-    """Start the job if enough clients are there (``may_start``); otherwise decide again ``at`` that time."""
-    if not may_start and not has_on_demand_pods(context.spec):
-        return Step(status=context.status, wake_at=at)
-    return Step(status=context.status.model_copy(update={"start_time": context.now, "startup": None}))
-
-
 def _progress(state: AggregatorState) -> tuple[int, int, int]:
     """Return the key that orders aggregators: the newest round, its election term, and the last complete record."""
     if state.replica and state.replica.newest:
@@ -115,7 +104,7 @@ def _replayed(
     if record.base:  # it began from another model than the one before it, so it was a recovery
         status = recovered(status, number=record.round, newest=True) or status
     status = _with_recovery(status, volume, record.round, has_begun=True)
-    return adopted(replace(context, job=context.job.model_copy(update={"status": status})), record)
+    return adopted(context.with_status(status), record)
 
 
 def _with_recovery(
@@ -140,12 +129,7 @@ def _ended(context: Context, status: FederatedJobStatus, last: RoundRecord | Non
         if is_finished(conclusion):
             return conclusion
     if done := completion(context.spec, status):
-        if divergence := final_divergence(context.spec, status):
-            return finish(status, failed=True, reason=Reason.DIVERGED, message=divergence, now=context.now)
-        if ends_untrained(status):
-            return finish(status, failed=True, reason=Reason.MODEL_UNCHANGED, message=UNTRAINED, now=context.now)
-        reason, message = done
-        return finish(status, failed=False, reason=reason, message=message, now=context.now)
+        return completed(context, status, *done)
     if context.spec.aggregator.storage.read_only:
         message = f"this job only reads a volume, whose training ended after round {status.rounds.committed}"
         return finish(status, failed=True, reason=Reason.STOPPED, message=message, now=context.now)

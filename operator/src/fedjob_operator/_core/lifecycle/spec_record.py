@@ -7,7 +7,6 @@ pods start anew. The status counts corrections, and each pod has the count at it
 creation was still under way during the edit is replaced too. As after a suspension, earlier failures no longer count.
 """
 
-from dataclasses import replace
 from typing import Final
 
 from fedjob_operator._api.accepted_spec import pod_fields, spec_record
@@ -79,7 +78,7 @@ def follow_correction(context: Context) -> Step | None:
         return Step(status=context.status, actions=deletions) if deletions else None
     status = without_attempt(without_pods(context, context.status, Reason.STARTING, _CORRECTED))
     status = progressing(context, status, Reason.STARTING, _CORRECTED, holds=False)
-    checking = check_pods(replace(context, job=context.job.model_copy(update={"status": status})))
+    checking = check_pods(context.with_status(status))
     if checking or remaining_pods(context):
         return (checking or Step(status=status)).acting(*release_pods(context))
     done = correction.model_copy(update={"is_pending": False})

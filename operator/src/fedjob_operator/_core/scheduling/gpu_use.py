@@ -7,7 +7,6 @@ A client that uses only some of its GPUs reports that when it is ready, and once
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Final
 
 from fedjob_operator._api.resolve import has_on_demand_pods, min_clients, num_clients
@@ -46,7 +45,7 @@ def with_gpu_failures(context: Context) -> Context:
         status = set_condition(status, kind, Reason.GPU_UNAVAILABLE, message, holds=False, now=context.now)
     if status is context.status:
         return context
-    return replace(context, job=context.job.model_copy(update={"status": status}))
+    return context.with_status(status)
 
 
 def fail_without_gpus(context: Context) -> Step | None:

@@ -47,7 +47,6 @@ from fedjob_operator._core.state.inventory import (
     SILENCE,
     Inventory,
     SlotState,
-    client_states,
     clients_in,
     is_unreachable,
     leading_index,
@@ -106,8 +105,8 @@ def plan_pods(context: Context, asked: frozenset[int] | None = None) -> PodPlan:
     aggregators = {index: pod for (role, index), pod in pods.items() if role is PodRole.AGGREGATOR}
     unready_members = [state for state in unready if state.is_external and seen.members is not None]
     absent_members = [state for state in unready_members if state.pod is None or state.pod.phase is PodPhase.EXITED]
-    disconnected = client_states(state.slot for state in absent_members)  # their indices
-    joining = client_states(state.slot for state in unready_members) - disconnected
+    disconnected = frozenset(state.index for state in absent_members)
+    joining = frozenset(state.index for state in unready_members) - disconnected
     not_ready = {state.slot: state.problem(seen, now) for state in awaited}
     for index, wait in pod_waits(context).items():
         if index in joining:  # its member loads the job in the training pod

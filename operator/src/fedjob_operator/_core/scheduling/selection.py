@@ -12,9 +12,7 @@ from heapq import nsmallest
 from fedjob_operator._api.resolve import clients_per_round, over_select, traits
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.context import Context
-from fedjob_protocol._numerics.seeds import SEED_BITS, continued_seed, init_seed, training_seed
-
-__all__ = ["SEED_BITS", "draw", "init_seed", "job_seed", "select", "training_seed"]
+from fedjob_protocol._numerics.seeds import continued_seed
 
 
 def select(*, seed: int, round_number: int, resample: int, candidates: Iterable[int], count: int) -> tuple[int, ...]:

@@ -323,13 +323,14 @@ def all_warnings(status: FederatedJobStatus) -> list[JobWarning]:
     return [*about_data, *(status.warnings or ())]
 
 
-def with_warning(status: FederatedJobStatus, reason: str, message: str | None) -> FederatedJobStatus:
+def with_warning(
+    status: FederatedJobStatus, reason: str, message: str | None, first_round: int | None = None
+) -> FederatedJobStatus:
     """Return the status with a warning that no round's record gives, or without it if there is no message."""
     warnings = [warning for warning in status.warnings or () if warning.reason != reason]
     if message:
-        warnings.insert(
-            0, JobWarning(reason=reason, round=max(status.rounds.committed, 0), message=message[:MAX_MESSAGE])
-        )
+        number = first_round or max(status.rounds.committed, 0)
+        warnings.insert(0, JobWarning(reason=reason, round=number, message=message[:MAX_MESSAGE]))
     return status.model_copy(update={"warnings": tuple(warnings[:MAX_WARNINGS]) or None})
 
 

@@ -158,6 +158,10 @@ class Context:
             return None
         return answers.state
 
+    def with_status(self, status: FederatedJobStatus) -> Self:
+        """Return the context as it would be with another status."""
+        return replace(self, job=self.job.model_copy(update={"status": status}))
+
     def last_answers(self) -> tuple[AggregatorState | None, RoundView | None]:
         """Return the state and the round that the leading aggregator reported last, even if it is not ready now.
 

@@ -398,11 +398,6 @@ def refusal_of(member: PodView, seen: Observed, now: datetime, patience: timedel
     return Cause(reason=Reason(code), message=failure.message) if code in PERMANENT else None
 
 
-def client_states(slots: Iterable[PodSlot]) -> frozenset[int]:
-    """Return the indices of the clients' slots among some slots."""
-    return frozenset(index for role, index in slots if role is PodRole.CLIENT)
-
-
 def clients_in(states: Iterable[SlotState]) -> frozenset[int]:
     """Return the clients of some slots."""
     return _united(tuple(state.clients for state in states))

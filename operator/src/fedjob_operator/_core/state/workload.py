@@ -8,10 +8,9 @@ round is final. All methods are pure.
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from fedjob_operator._api.spec import FederatedJobSpec
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
 from fedjob_operator._api.status import JobWarning
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._registry.workloads import part_of_job, part_of_tables
 from fedjob_protocol._tables.preparation import Preparation

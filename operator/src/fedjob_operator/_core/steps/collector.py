@@ -15,18 +15,19 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic
 
-from fedjob_operator._api.resolve import has_on_demand_pods, num_clients
+from fedjob_operator._api.resolve import has_on_demand_pods, num_clients, training_of
 from fedjob_operator._core.scheduling.startup import reference_model, served_model
 from fedjob_operator._core.state.actions import AskClients
+from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Exchange, PodRole, PodView, Reply
 from fedjob_operator._core.steps.csv_columns import with_columns
-from fedjob_operator._core.steps.group_batches import with_group_batches
 from fedjob_operator._core.steps.hosts import by_pod
 from fedjob_operator._core.steps.secure_sums import Refused, refusal, sum_of, view_of
-from fedjob_operator._core.steps.secure_totals import Inputs, begin, total, unmasked
+from fedjob_operator._core.steps.secure_totals import begin, total, unmasked
 from fedjob_protocol._messages.party_api import PartyView
-from fedjob_protocol._privacy.secure_api import SumName
+from fedjob_protocol._privacy.secure_api import Roster
+from fedjob_protocol._statistics.evaluation import EvaluationSettings
 from fedjob_protocol._statistics.interface import Inquiry, QuestionT, ResultT, Statistic
 from fedjob_protocol._steps.api import ClientAnswer, StepTask
 from fedjob_protocol.algorithms import Totals
@@ -135,7 +136,7 @@ class Collector(Generic[QuestionT, ResultT]):
         if state.is_masked:
             # The layout names the numbers in a masked vector, in order.
             layout = self.statistic.layout(state) if roster else ()
-            outcome = self._total(collected, layout)
+            outcome = self._total(collected, tuple(roster), layout)
             if isinstance(outcome, Step | Refused):
                 return outcome
             values = outcome
@@ -146,7 +147,11 @@ class Collector(Generic[QuestionT, ResultT]):
         return self.statistic.update(state, Totals(values, weights, num_clients(self.context.spec)))
 
     def _call(self, pod: PodView, task: StepTask, clients: Sequence[int]) -> AskClients:
-        task = with_group_batches(self.context.job, pod, task.model_copy(update={"clients": tuple(clients)}))
+        task = task.model_copy(update={"clients": tuple(clients)})
+        if pod.role is PodRole.CLIENT and isinstance(task.question, EvaluationSettings):
+            # The batch size of a client's group may be all that its device can hold. The evaluator is in no group.
+            batch_size = training_of(self.context.spec, client_group(self.context.job, pod.index)).batch_size
+            task = task.model_copy(update={"question": task.question.model_copy(update={"batch_size": batch_size})})
         if task.origin:  # it names a model, so the client needs that model's order of columns
             task = with_columns(self.context, pod, task)
             view = self.context.view(self._round)
@@ -235,17 +240,8 @@ class Collector(Generic[QuestionT, ResultT]):
         last_attempt = max((reply.attempt or 0 for reply in replies.values()), default=0)
         return {index: reply for (_, index), reply in sorted(replies.items()) if reply.attempt == last_attempt}
 
-    def _total(self, collected: Collected, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
+    def _total(self, collected: Collected, roster: Roster, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
         if collected.is_revealed:
             return unmasked(collected.parties, layout)
-        return total(self.context, self.inputs(collected), layout)
-
-    def inputs(self, collected: Collected) -> Inputs:
-        """Return the progress of the secure sum in the status."""
-        intent = self.context.status.secure_sum
-        assert intent is not None
-        name = SumName(purpose=intent.purpose, round=intent.round, attempt=intent.attempt)
         refusals = [refusal(answer, [client]) for client, answer in collected.failures.items()]
-        return Inputs(
-            name=name, views=collected.parties, refusals=refusals, pending=collected.pending, calls=collected.calls
-        )
+        return total(self.context, roster, refusals, layout)

@@ -1,4 +1,4 @@
-"""End a job when its algorithm has reached its result, or cannot reach one.
+"""End a job when its algorithm has reached its result or cannot reach one, or when it has no further round.
 
 The decision calls `concluded` after each committed round. The round's record may have a conclusion, the sentence with
 which an algorithm says that it has finished, or the state of a regression's fit. An algorithm that stops by itself has
@@ -9,8 +9,10 @@ from typing import Final
 
 from fedjob_operator._api.resolve import traits
 from fedjob_operator._api.status import FederatedJobStatus
-from fedjob_operator._core.state.conditions import finish
+from fedjob_operator._core.diagnostics.round_faults import UNTRAINED, ends_untrained
+from fedjob_operator._core.state.conditions import failed, finish
 from fedjob_operator._core.state.context import Context
+from fedjob_operator._core.steps.divergence import final_divergence
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._tables.fit import Fit, FitState
 from fedjob_protocol.aggregator_api import RoundRecord
@@ -55,3 +57,15 @@ def with_fit(context: Context, status: FederatedJobStatus, fit: Fit) -> Federate
         case FitState.MOVING:
             return status
     return finish(status, failed=reason is not Reason.CONVERGED, reason=reason, message=message, now=context.now)
+
+
+def completed(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
+    """Return the status of a job that has no further round. It fails if its last model is no valid result."""
+    if traits(context.spec).stops_itself:
+        # Such an algorithm ends the job in its last round. It only gets here if spec.rounds was lowered meanwhile.
+        return failed(context, status, Reason.NOT_CONVERGED, "spec.rounds ended before the convergence").status
+    if divergence := final_divergence(context.spec, status):
+        return failed(context, status, Reason.DIVERGED, divergence).status
+    if ends_untrained(status):
+        return failed(context, status, Reason.MODEL_UNCHANGED, UNTRAINED).status
+    return finish(status, failed=False, reason=reason, message=message, now=context.now)

@@ -11,10 +11,7 @@ A job gets head starts only if none of these cases can change its model, its met
 a held round counts before its intent is stored, so a head start needs no write of the status.
 """
 
-from dataclasses import replace
-
 from fedjob_operator._api.resolve import evaluates_apart, traits
-from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import IntentState
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.dropped_round import trace_of_dropped_round
@@ -31,18 +28,14 @@ def head_start(context: Context, record: RoundRecord) -> Context | None:
     """
     if record.conclusion is not None or not _can_overlap(context):
         return None
-    ahead = _with_status(context, adopted(context, record))
+    ahead = context.with_status(adopted(context, record))
     if completion(context.spec, ahead.status):
         return None
     if _may_be_dropped(context) and trace_of_dropped_round(ahead.job):
         return None
     status = intend(ahead, ahead.status).status
     can_open = status.current_round is not None and status.current_round.state is IntentState.OPEN
-    return _with_status(context, status) if can_open else None
-
-
-def _with_status(context: Context, status: FederatedJobStatus) -> Context:
-    return replace(context, job=context.job.model_copy(update={"status": status}))
+    return context.with_status(status) if can_open else None
 
 
 def _can_overlap(context: Context) -> bool:

@@ -42,7 +42,7 @@ def intend(context: Context, status: FederatedJobStatus) -> Step:
     if num_available(context) < needed_clients(context, number):
         message = too_few_clients(context)
         return Step(status=progressing(context, status, Reason.WAITING_FOR_CLIENTS, message, holds=False))
-    recovery = status.divergence.recovery if status.divergence else None
+    recovery = status.recovery
     # Clients may have begun attempt 1 during the evaluation, from the model that has diverged.
     may_have_begun = recovery is not None and recovery.round == number and evaluates_apart(context.spec)
     return Step(status=draw_attempt(context, status, number=number, attempt=2 if may_have_begun else 1))
@@ -164,7 +164,7 @@ def attempt_title(current: CurrentRound, status: FederatedJobStatus) -> str:
     if current.number == 0:
         return "creating the initial model"
     attempt = f", attempt {current.attempt}" if current.attempt > 1 else ""
-    recovery = status.divergence.recovery if status.divergence else None
+    recovery = status.recovery
     origin = ""
     if recovery is not None and recovery.round == current.number:
         factor = recovery.learning_rate_factor

@@ -16,15 +16,15 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from fedjob_operator._api.resolve import clients_per_round, min_reports, over_select
-from fedjob_operator._api.status import MAX_WARNINGS, FederatedJobStatus, JobWarning
+from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.types import MAX_ROUNDS
 from fedjob_operator._core.scheduling.selection import draw
 from fedjob_operator._core.state.clients import client_indices, client_title
+from fedjob_operator._core.state.conditions import with_warning
 from fedjob_operator._core.state.context import Context
 from fedjob_operator._core.state.sites import pod_waits
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol.aggregator_api import RoundRecord
-from fedjob_protocol.wire import MAX_MESSAGE
 
 RARELY_COUNTED: Final = "RarelyCounted"
 RARE_SHARE: Final = 0.2
@@ -89,8 +89,9 @@ def with_participation(context: Context, status: FederatedJobStatus, record: Rou
         tally.selected[client] += 1
         tally.missed[client] += client in missed
     rare = _rarely_counted(tally, is_race=over_select(spec) > 0)
-    warnings = _with_warning(status.warnings or (), record.round, _message(context, tally, rare) if rare else None)
-    return status.model_copy(update={"participation": tally.encoded(), "warnings": warnings or None})
+    first_round = next((warning.round for warning in status.warnings or () if warning.reason == RARELY_COUNTED), None)
+    status = with_warning(status, RARELY_COUNTED, _message(context, tally, rare) if rare else None, first_round)
+    return status.model_copy(update={"participation": tally.encoded()})
 
 
 def trained_clients(status: FederatedJobStatus) -> int:
@@ -139,12 +140,3 @@ def _message(context: Context, tally: Tally, rare: Sequence[int]) -> str:
         remedy = "see their logs, raise spec.roundPolicy.deadlineSeconds, or give slow clients fewer steps"
     problem = f"some clients are selected but hardly ever count, so the model learns little from their data: {names}"
     return f"{problem}; {remedy} with spec.clientGroups[].training"
-
-
-def _with_warning(known: Sequence[JobWarning], number: int, message: str | None) -> tuple[JobWarning, ...]:
-    """Return the warnings with the new message, which keeps the round of the first one."""
-    others = tuple(warning for warning in known if warning.reason != RARELY_COUNTED)
-    if message is None:
-        return others
-    first_round = next((warning.round for warning in known if warning.reason == RARELY_COUNTED), number)
-    return (JobWarning(reason=RARELY_COUNTED, round=first_round, message=message[:MAX_MESSAGE]), *others)[:MAX_WARNINGS]

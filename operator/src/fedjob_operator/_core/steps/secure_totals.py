@@ -11,11 +11,9 @@ after a crash can only give the same total.
 
 import base64
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache, reduce
 
 from fedjob_operator._api.status_rounds import SealedSum, SecureSum
-from fedjob_operator._core.state.actions import AskClients
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, clients_of, exchange
@@ -24,24 +22,6 @@ from fedjob_protocol._messages.party_api import PartyView
 from fedjob_protocol._privacy.masks import WIDE_BYTES, MasksError, unmasked_wide, wide_sum
 from fedjob_protocol._privacy.secure_api import Purpose, Roster, SumName, roster_digest
 from fedjob_protocol._privacy.settings import MAX_PARTIES, secure_aggregation
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Inputs:
-    """The progress of an attempt before its roster."""
-
-    name: SumName
-    views: Sequence[PartyView]
-    """The answers of the parties that are ready, in the order of their indices."""
-    refusals: Sequence[Refused]
-    pending: Sequence[int]
-    """Clients whose party has not answered; none once the roster is fixed."""
-    calls: tuple[AskClients, ...]
-
-    @property
-    def roster(self) -> Roster:
-        """The statements of the parties that are ready."""
-        return tuple(view.ready for view in self.views if view.ready)
 
 
 def begin(context: Context, purpose: Purpose, number: int) -> Step:
@@ -67,23 +47,25 @@ def begin(context: Context, purpose: Purpose, number: int) -> Step:
     return _write_intent(context, intent)
 
 
-def total(context: Context, found: Inputs, layout: Sequence[str]) -> Step | Refused | Mapping[str, int]:
+def total(
+    context: Context, roster: Roster, refusals: Sequence[Refused], layout: Sequence[str]
+) -> Step | Refused | Mapping[str, int]:
     """Take the next step with the parties that are ready, and at the end return the totals by name.
 
-    The ``layout`` has the name of each number in an input, in order.
+    The ``roster`` has their statements by index, and the ``layout`` the name of each number in an input, in order.
     """
     intent = context.status.secure_sum
     assert intent is not None
-    roster = found.roster
     digest = roster_digest(roster)
     if intent.roster is None:
-        if refused := _wrong_party_count(context, found):
+        if refused := _wrong_party_count(context, roster, refusals):
             return refused
         clients = intent.clients if intent.seal else clients_of(roster)
         return _write_intent(context, intent.model_copy(update={"roster": digest, "clients": clients}))
     if digest != intent.roster:  # a party has gone, or has new keys
         return _next_attempt(context, intent)
-    outcome = exchange(context, found.name, roster)
+    name = SumName(purpose=intent.purpose, round=intent.round, attempt=intent.attempt)
+    outcome = exchange(context, name, roster)
     if isinstance(outcome, Dropped):  # a party has lost its keys, or cannot be called
         return _next_attempt(context, intent)
     if isinstance(outcome, Revealed):
@@ -114,16 +96,16 @@ def described(context: Context, refused: Refused) -> str:
     return f"{names}: {reason}{refused.message}"
 
 
-def _wrong_party_count(context: Context, inputs: Inputs) -> Refused | None:
+def _wrong_party_count(context: Context, roster: Roster, refusals: Sequence[Refused]) -> Refused | None:
     """Return a refusal if too few parties have data to hide one another, or if there are too many parties."""
     settings = secure_aggregation(context.spec.privacy)
-    count = sum(ready.has_examples for ready in inputs.roster)
+    count = sum(ready.has_examples for ready in roster)
     assert settings is not None
-    if count >= settings.min_parties and len(inputs.roster) <= MAX_PARTIES:
+    if count >= settings.min_parties and len(roster) <= MAX_PARTIES:
         return None
     message = f"{count} parties have examples for it, but a sum needs {settings.min_parties} to {MAX_PARTIES}"
-    others = (described(context, refused) for refused in inputs.refusals[:2])
-    return Refused(clients_of(inputs.roster), Reason.QUORUM_LOST, "; ".join([message, *others]))
+    others = (described(context, refused) for refused in refusals[:2])
+    return Refused(clients_of(roster), Reason.QUORUM_LOST, "; ".join([message, *others]))
 
 
 def _write_intent(context: Context, intent: SecureSum) -> Step:

@@ -27,10 +27,10 @@ from fedjob_operator._api.resolve import (
     project_of,
     traits,
 )
+from fedjob_operator._api.spec import built_in_model_name
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.status_sites import SurveyStatus
 from fedjob_operator._api.types import OnQuorumLoss
-from fedjob_operator._api.workload import built_in_model_name
 from fedjob_operator._core.diagnostics.transfers import with_remedy
 from fedjob_operator._core.scheduling.on_demand_pods import skipped_clients
 from fedjob_operator._core.state.clients import has_external, site_name

@@ -15,7 +15,7 @@ from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_faults import settings_to_read
-from fedjob_operator._core.scheduling.selection import init_seed, job_seed, training_seed
+from fedjob_operator._core.scheduling.selection import job_seed
 from fedjob_operator._core.scheduling.startup import model_origin, reference_model, served_model
 from fedjob_operator._core.state.actions import ReportFailure, StartTask
 from fedjob_operator._core.state.clients import client_group, pod_clients, revision
@@ -37,6 +37,7 @@ from fedjob_protocol._codes.routes import (
 )
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.query_api import QueryPlan
+from fedjob_protocol._numerics.seeds import init_seed, training_seed
 from fedjob_protocol._privacy.credentials import range_name
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
@@ -80,7 +81,7 @@ def start_task(
 
 def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:
     """Return the model that a round starts from: the newest, or the best after a divergence; ``None`` for round 0."""
-    recovery = job.status.divergence.recovery if job.status.divergence else None
+    recovery = job.status.recovery
     model = recovery.base if recovery and recovery.round == number else job.status.model
     return ModelReference(round=model.round, digest=model.digest) if model else None
 
@@ -94,7 +95,7 @@ def training_config(job: FederatedJob, *, round_number: int, index: int) -> Trai
     group = client_group(job, index)
     training = training_of(job.spec, group)
     mu = built_in_parameter(job.spec.strategy, "mu", 0.0)  # FedProx: Li et al., MLSys 2020, equation 2
-    recovery = job.status.divergence.recovery if job.status.divergence else None
+    recovery = job.status.recovery
     factor = recovery.learning_rate_factor if recovery and round_number >= recovery.round else 1.0
     settings: dict[str, Any] = {}
     for name in TrainingSettings.model_fields:

@@ -55,8 +55,7 @@ def take_turns(context: Context) -> Context | Step:
     has_progressed = len(pending) != turns.pending
     since = context.now if has_progressed else turns.since
     turns = Turns(pending=len(pending), since=since, skipped=tuple(sorted(skipped)))
-    job = context.job.model_copy(update={"status": _with_turns(context, current, turns)})
-    context = replace(context, job=job)
+    context = context.with_status(_with_turns(context, current, turns))
     is_turn_of_skipped = backlog.awaits_skipped and not pending
     needing_pods = skipped if is_turn_of_skipped else pending
     context = replace(context, pods=plan_pods(context, needing_pods))

@@ -6,7 +6,8 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedjob_operator._core.scheduling.selection import init_seed, select, training_seed
+from fedjob_operator._core.scheduling.selection import select
+from fedjob_protocol._numerics.seeds import init_seed, training_seed
 
 SEEDS = st.integers(min_value=0, max_value=2**53)
 

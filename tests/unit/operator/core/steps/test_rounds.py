@@ -5,11 +5,12 @@ import pytest
 from fedjob_operator._api.resolve import weight_limit
 from fedjob_operator._api.spec import Strategy
 from fedjob_operator._api.types import ConditionType, IntentState, Phase, dump
-from fedjob_operator._core.scheduling.selection import init_seed, select, training_seed
+from fedjob_operator._core.scheduling.selection import select
 from fedjob_operator._core.state.actions import OpenRound, ReadState, ReportFailure, StartTask, WatchRound
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._numerics.seeds import init_seed, training_seed
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import Judgement, StorageProblem, Weighting
 from tests.support.builders import (

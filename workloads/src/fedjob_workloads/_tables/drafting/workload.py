@@ -16,8 +16,8 @@ from fedjob._manifest.request import CatalogueSource, FederationDraft
 from fedjob._manifest.workload import WorkloadDraft
 from fedjob._observer import option
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.spec import FederatedJobSpec
-from fedjob_operator._api.workload import built_in_model_name, independent_strategy
+from fedjob_operator._api.spec import FederatedJobSpec, built_in_model_name
+from fedjob_operator._api.workload import independent_strategy
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.units import Columns, offered_columns, used_columns
 from fedjob_protocol._registry.workloads import all_parts, part_of_job
