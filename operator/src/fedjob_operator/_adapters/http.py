@@ -193,7 +193,7 @@ def _long_poll(path: str, answer: type[Message], body: BaseModel) -> _HttpCall:
     return _HttpCall("POST", f"{path}?wait={WATCH_SECONDS}", answer, body, wait=WATCH_SECONDS + LOAD_SECONDS)
 
 
-async def send_request(
+async def send_request(  # noqa: PLR0913 - the parts of a request
     session: aiohttp.ClientSession,
     method: str,
     url: str,

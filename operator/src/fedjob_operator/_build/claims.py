@@ -4,8 +4,6 @@ An aggregator's claim holds checkpoints and the round log. A client's claims com
 ``volumeClaimTemplates``, with one more if its state, such as personal layers, has to outlast its pod.
 """
 
-from typing import Final
-
 from fedjob_operator._api.spec import ClientState
 from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, entries
@@ -16,11 +14,13 @@ from fedjob_operator._core.state.clients import client_group
 from fedjob_protocol._runtime.environment import TEMPORARY_STATE_VARIABLE
 from fedjob_protocol._runtime.quantities import amount
 
-STATE_CLAIM: Final[Document] = {
-    "metadata": {"name": STATE_VOLUME},
-    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
-}
-"""The state folder of a client, which must outlive its pods."""
+
+def claim_spec(size: str, storage_class: str | None) -> Document:
+    """Return the spec of a claim for one pod."""
+    spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    if storage_class is not None:
+        spec["storageClassName"] = storage_class
+    return spec
 
 
 def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = False) -> Document | None:
@@ -32,9 +32,7 @@ def aggregator_claim(job: FederatedJob, index: int = 0, *, has_rounds: bool = Fa
     storage = job.spec.aggregator.storage
     if storage.claim_name is not None:
         return None
-    spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
-    if storage.storage_class_name is not None:
-        spec["storageClassName"] = storage.storage_class_name
+    spec = claim_spec(storage.size, storage.storage_class_name)
     return _claim(job, claim_name(job, index), spec, has_rounds=has_rounds)
 
 
@@ -71,8 +69,7 @@ def _state_template(job: FederatedJob) -> Document:
     storage_class = state.storage_class_name or storage.storage_class_name
     if job.spec.client_state is None:  # a client's state grows with the model, as the aggregator's data do
         size = max(size, storage.size, key=lambda quantity: amount(quantity) or 0)
-    spec = {"resources": {"requests": {"storage": size}}, "storageClassName": storage_class}
-    return merged(STATE_CLAIM, {"spec": spec})
+    return {"metadata": {"name": STATE_VOLUME}, "spec": claim_spec(size, storage_class)}
 
 
 def with_state_volume(spec: Document, claim: str | None) -> Document:

@@ -13,6 +13,7 @@ from fedjob_operator._api.status import training_end
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.code_steps import with_code_steps
+from fedjob_operator._build.pod_parts import env_entries
 from fedjob_operator._core.state.clients import client_group
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
@@ -50,19 +51,13 @@ def aggregator_code(job: FederatedJob) -> CodeSpec | None:
 
 def with_code(spec: Document, job: FederatedJob, code: CodeSpec | None, settings: JobSettings) -> Document:
     """Return a generated spec in which the program gets the code."""
-    if code and needs_preparation(code):
+    if code is None:
+        return spec
+    if needs_preparation(code):
         return with_code_steps(spec, job, code, settings)
     (container,) = spec["containers"]
-    return {**spec, "volumes": [*spec["volumes"], *code_volumes(code, container)]}
-
-
-def code_volumes(code: CodeSpec | None, container: Document) -> list[Document]:
-    """Return the volume with the code, and mount it into a container."""
-    if code is None:
-        return []
-    container["env"] += [
-        {"name": ARCHIVE_VARIABLE, "value": f"{CODE_FOLDER}/{ARCHIVE_KEY}"},
-        {"name": DIGEST_VARIABLE, "value": code.digest},
-    ]
+    container["env"] += env_entries(
+        {ARCHIVE_VARIABLE: f"{CODE_FOLDER}/{ARCHIVE_KEY}", DIGEST_VARIABLE: code.digest or ""}
+    )
     container["volumeMounts"].append({"name": VOLUME, "mountPath": CODE_FOLDER, "readOnly": True})
-    return [{"name": VOLUME, "configMap": {"name": code.config_map}}]
+    return {**spec, "volumes": [*spec["volumes"], {"name": VOLUME, "configMap": {"name": code.config_map}}]}

@@ -15,7 +15,7 @@ from fedjob_operator._api.types import Document, as_object, entries
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import AGGREGATOR_CONTAINER, CODE_CONTAINER, FETCH_CONTAINER, INSTALL_CONTAINER
-from fedjob_operator._build.pod_parts import VISIBLE_GPUS, literal, restricted_container
+from fedjob_operator._build.pod_parts import VISIBLE_GPUS, env_entries, literal, restricted_container
 from fedjob_operator._core.state.gpus import gpu_limits
 from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
 from fedjob_protocol._runtime.long_variables import as_variables
@@ -54,7 +54,7 @@ def with_code_steps(spec: Document, job: FederatedJob, code: CodeSpec, settings:
         volumes.append(_empty(_PACKAGES))
         mounts.append(_mount(_PACKAGES))
         variables[PACKAGES_VARIABLE] = _INSTALLED
-    program = merged(program, {"env": _variables(variables), "volumeMounts": mounts})
+    program = merged(program, {"env": env_entries(variables), "volumeMounts": mounts})
     return {**spec, "initContainers": steps, "containers": [program], "volumes": [*spec["volumes"], *volumes]}
 
 
@@ -99,7 +99,12 @@ def _step(
         "HOME": task.scratch,
         **variables,
     }
-    return {**container, "command": command, "env": list(map(literal, _variables(environment))), "volumeMounts": mounts}
+    return {
+        **container,
+        "command": command,
+        "env": list(map(literal, env_entries(environment))),
+        "volumeMounts": mounts,
+    }
 
 
 def _source_volumes(code: CodeSpec) -> list[Document]:
@@ -109,10 +114,6 @@ def _source_volumes(code: CodeSpec) -> list[Document]:
         return []
     # Optional, so that the step reports a missing Secret at once. The kubelet would only keep the pod waiting.
     return [{"name": _SOURCE, "secret": {"secretName": code.git.secret_name, "optional": True}}]
-
-
-def _variables(values: Mapping[str, str]) -> list[Document]:
-    return [{"name": name, "value": value} for name, value in values.items()]
 
 
 def _empty(volume: str) -> Document:

@@ -15,6 +15,7 @@ from fedjob_operator._api.spec import Aggregator, RetentionPolicy, Storage
 from fedjob_operator._api.types import Document, WhenDeleted, as_object, dump
 from fedjob_operator._api.v1alpha1 import GROUP, REQUEST_ANNOTATION, ROLE_LABEL, FederatedJob
 from fedjob_operator._build.access import secret_variable
+from fedjob_operator._build.claims import claim_spec
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.merging import merged
 from fedjob_operator._build.names import (
@@ -25,9 +26,17 @@ from fedjob_operator._build.names import (
     NAME_LABEL,
     TOKEN_KEY,
     UID_CHARACTERS,
+    owner_reference,
 )
-from fedjob_operator._build.network import HUB_ROLE, egress_rules, hub_labels
-from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
+from fedjob_operator._build.network import HUB_ROLE, egress_fields, hub_labels
+from fedjob_operator._build.pod_parts import (
+    annotations_of,
+    http_probe,
+    log_variables,
+    pod_spec,
+    program_container,
+    templated,
+)
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.pods import DATA_FOLDER
 from fedjob_protocol._codes.routes import HEALTH_PATH
@@ -40,7 +49,6 @@ from fedjob_protocol._privacy.credentials import (
     TOKEN_VARIABLE,
     credential,
 )
-from fedjob_protocol.config import LOG_FIELDS_VARIABLE, LOG_FORMAT_VARIABLE
 
 REVISION_ANNOTATION: Final = f"{GROUP}/revision"
 """Digest of an object as the operator has built it. The object itself cannot be compared: the cluster adds to it."""
@@ -105,9 +113,7 @@ class HubObjects:
     def claim(self) -> Document:
         """Return the claim. It has no owner: without it, every site would have to join again."""
         storage = self.federation.spec.storage
-        spec: Document = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": storage.size}}}
-        if storage.storage_class_name:
-            spec["storageClassName"] = storage.storage_class_name
+        spec = claim_spec(storage.size, storage.storage_class_name)
         metadata = {"name": self.names.claim, "labels": self._labels()}
         return self._document("v1", "PersistentVolumeClaim", metadata, spec=spec)
 
@@ -143,9 +149,8 @@ class HubObjects:
         ]
         selector = {"matchLabels": hub_labels(self.federation.metadata.name)}
         spec: Document = {"podSelector": selector, "policyTypes": ["Ingress"], "ingress": ingress}
-        if network.egress is not None:
-            aggregators = {"podSelector": {"matchLabels": {MANAGED_BY_LABEL: MANAGER, ROLE_LABEL: AGGREGATOR}}}
-            spec |= {"policyTypes": ["Ingress", "Egress"], "egress": egress_rules([aggregators], network.egress)}
+        aggregators = {"podSelector": {"matchLabels": {MANAGED_BY_LABEL: MANAGER, ROLE_LABEL: AGGREGATOR}}}
+        spec |= egress_fields([aggregators], network)
         return self._with_revision("networking.k8s.io/v1", "NetworkPolicy", spec, extra_metadata={})
 
     def pod(self) -> Document:
@@ -200,11 +205,8 @@ class HubObjects:
         values["FEDJOB_ADMIN_HOST"] = "0.0.0.0"  # noqa: S104 - a pod of its own
         if self.federation.spec.tls_secret_ref:
             values |= {"FEDJOB_TLS_CERT": f"{TLS_FOLDER}/tls.crt", "FEDJOB_TLS_KEY": f"{TLS_FOLDER}/tls.key"}
-        if self.settings.log_format != "text":
-            metadata = self.federation.metadata
-            fields = {"federation": f"{metadata.namespace}/{metadata.name}", "role": HUB_ROLE}
-            values |= {LOG_FORMAT_VARIABLE: self.settings.log_format, LOG_FIELDS_VARIABLE: json.dumps(fields)}
-        return values
+        metadata = self.federation.metadata
+        return values | log_variables(self.settings, federation=f"{metadata.namespace}/{metadata.name}", role=HUB_ROLE)
 
     def job_for(self, requested: FederatedJob) -> Document:
         """Return the job of a researcher's request as an object of this Federation.
@@ -234,16 +236,7 @@ class HubObjects:
         return common | hub_labels(self.federation.metadata.name)
 
     def _metadata(self, name: str) -> Document:
-        federation = self.federation
-        owner = {
-            "apiVersion": federation.api_version,
-            "kind": federation.kind,
-            "name": federation.metadata.name,
-            "uid": federation.metadata.uid,
-            "controller": True,
-            "blockOwnerDeletion": False,
-        }
-        return {"name": name, "labels": self._labels(), "ownerReferences": [owner]}
+        return {"name": name, "labels": self._labels(), "ownerReferences": [owner_reference(self.federation)]}
 
     def _document(self, api_version: str, kind: str, metadata: Document, **fields: object) -> Document:
         common = ObjectMetadata.of(self.settings.common_metadata, self.federation.spec.common_metadata)

@@ -8,6 +8,7 @@ block their deletion while the operator is gone.
 
 from typing import Final
 
+from fedjob_operator._api.federation_resource import Federation
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import GROUP, INDEX_LABEL, JOB_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
 from fedjob_operator._core.state.clients import client_group
@@ -135,21 +136,25 @@ def selecting_labels(job_uid: str, role: str | None = None) -> dict[str, str]:
     return labels
 
 
-def owned(job: FederatedJob, api_version: str, kind: str, name: str, **fields: object) -> Document:
-    """Return an object with these fields that is deleted with the job."""
-    owner = {
-        "apiVersion": job.api_version,
-        "kind": job.kind,
-        "name": job.metadata.name,
-        "uid": job.metadata.uid,
+def owner_reference(owner: FederatedJob | Federation) -> Document:
+    """Return the reference by which the cluster deletes an object with its owner."""
+    return {
+        "apiVersion": owner.api_version,
+        "kind": owner.kind,
+        "name": owner.metadata.name,
+        "uid": owner.metadata.uid,
         "controller": True,
-        # The deletion of the job does not wait for its objects, so its name is free again at once.
+        # The deletion of the owner does not wait for its objects, so its name is free again at once.
         "blockOwnerDeletion": False,
     }
+
+
+def owned(job: FederatedJob, api_version: str, kind: str, name: str, **fields: object) -> Document:
+    """Return an object with these fields that is deleted with the job."""
     metadata = {
         "name": name,
         "namespace": job.metadata.namespace,
         "labels": job_labels(job),
-        "ownerReferences": [owner],
+        "ownerReferences": [owner_reference(job)],
     }
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, **fields}

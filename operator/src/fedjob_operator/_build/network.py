@@ -4,8 +4,7 @@ Policies for the same pods add up. A hub forwards the requests of a federation's
 so their policies name each other.
 """
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from fedjob_operator._api.federation_resource import FEDERATION_LABEL
 from fedjob_operator._api.resolve import federation_of
@@ -56,18 +55,12 @@ def network_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
         http_rule(job_pods, dict(settings.operator)),
         {"ports": [{"port": "metrics", "protocol": "TCP"}], "from": [dict(settings.monitoring)]},
     ]
-    policy = ingress_policy(job, "pods", job_pods, ingress)
-    if settings.egress is not None:
-        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
-    return policy
+    return _with_egress(job, ingress_policy(job, "pods", job_pods, ingress), settings)
 
 
 def preparation_policy(job: FederatedJob, settings: NetworkSettings) -> Document:
     """Return the policy of the pod that prepares the code, which runs before the others are known. It admits no one."""
-    policy = ingress_policy(job, "code", pod_selector(job.metadata.uid, PodRole.CODE), [])
-    if settings.egress is not None:
-        policy["spec"] |= {"policyTypes": ["Ingress", "Egress"], "egress": _egress(job, settings.egress)}
-    return policy
+    return _with_egress(job, ingress_policy(job, "code", pod_selector(job.metadata.uid, PodRole.CODE), []), settings)
 
 
 def registration_policy(job: FederatedJob) -> Document:
@@ -111,16 +104,20 @@ def http_rule(*peers: Document) -> Document:
     return rule
 
 
-def _egress(job: FederatedJob, peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
-    """Return rules for DNS, the aggregators of the job and of the one that it begins with, and the given peers."""
+def _with_egress(job: FederatedJob, policy: Document, settings: NetworkSettings) -> Document:
+    """Let a policy's pods call the aggregators of the job, and of the one that it begins with."""
     job_uids = [job.metadata.uid]
     if job.status.origin:
         job_uids.append(job.status.origin.uid)
-    return egress_rules([pod_selector(uid, PodRole.AGGREGATOR) for uid in job_uids], peers)
+    policy["spec"] |= egress_fields([pod_selector(uid, PodRole.AGGREGATOR) for uid in job_uids], settings)
+    return policy
 
 
-def egress_rules(aggregators: list[Document], peers: tuple[Mapping[str, Any], ...]) -> list[Document]:
-    """Return rules for DNS, the port of some aggregators, and the given peers."""
+def egress_fields(aggregators: list[Document], settings: NetworkSettings) -> Document:
+    """Return the fields of a policy that allow only DNS, some aggregators and the chart's peers, if it lists any."""
+    peers = settings.egress
+    if peers is None:
+        return {}
     dns_ports = [{"port": port, "protocol": protocol} for port in DNS_PORTS for protocol in ("UDP", "TCP")]
     rules: list[Document] = [
         {"to": [{"namespaceSelector": {}}, {"ipBlock": {"cidr": NODE_DNS}}], "ports": dns_ports},
@@ -128,4 +125,4 @@ def egress_rules(aggregators: list[Document], peers: tuple[Mapping[str, Any], ..
     ]
     if peers:  # a rule with an empty list would allow all peers
         rules.append({"to": [dict(peer) for peer in peers]})
-    return rules
+    return {"policyTypes": ["Ingress", "Egress"], "egress": rules}

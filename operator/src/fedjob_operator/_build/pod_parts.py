@@ -4,6 +4,7 @@ The builders of a job's pods and of a federation's hub both use them. Restricted
 that name.
 """
 
+import json
 from collections.abc import Mapping
 from functools import reduce
 from typing import Any, Final
@@ -23,6 +24,8 @@ from fedjob_protocol._codes.routes import METRICS_PORT, READY_PATH
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol.config import (
+    LOG_FIELDS_VARIABLE,
+    LOG_FORMAT_VARIABLE,
     ONE_THREAD,
     POD_IPS_VARIABLE,
     TERMINATION_LOG_VARIABLE,
@@ -67,7 +70,7 @@ def program_container(
         "image": image,
         # With a command, an image that lacks the program fails with a clear message.
         "command": [f"fedjob-{name}"],
-        "env": [{"name": key, "value": value} for key, value in variables.items()],
+        "env": env_entries(variables),
         "ports": [
             {"name": "http", "containerPort": port, "protocol": "TCP"},
             {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"},
@@ -103,6 +106,18 @@ def restricted_container(name: str) -> Document:
         # The end of the log replaces the reason of a program that could not write it.
         "terminationMessagePolicy": "FallbackToLogsOnError",
     }
+
+
+def env_entries(values: Mapping[str, str]) -> list[Document]:
+    """Return variables as the entries of a container's ``env``."""
+    return [{"name": name, "value": value} for name, value in values.items()]
+
+
+def log_variables(settings: JobSettings, **fields: object) -> dict[str, str]:
+    """Return the variables by which a program logs in JSON, with these fields in each line."""
+    if settings.log_format == "text":
+        return {}
+    return {LOG_FORMAT_VARIABLE: settings.log_format, LOG_FIELDS_VARIABLE: json.dumps(fields)}
 
 
 def http_probe(path: str, **settings: int) -> Document:

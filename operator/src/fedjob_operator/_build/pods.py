@@ -7,7 +7,6 @@ Members, the clients of a group with ``external``, have no pods; they register a
 is the file in which a client keeps its spent budget of differential privacy.
 """
 
-import json
 from collections.abc import Mapping
 from signal import SIGTERM
 from typing import Any, Final
@@ -52,7 +51,15 @@ from fedjob_operator._build.names import (
     selecting_labels,
     service_host,
 )
-from fedjob_operator._build.pod_parts import annotations_of, http_probe, pod_spec, program_container, templated
+from fedjob_operator._build.pod_parts import (
+    annotations_of,
+    env_entries,
+    http_probe,
+    log_variables,
+    pod_spec,
+    program_container,
+    templated,
+)
 from fedjob_operator._build.pod_security import check_allowed
 from fedjob_operator._build.queues import queue_metadata
 from fedjob_operator._build.results_pod import results_pod_spec
@@ -68,14 +75,7 @@ from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._runtime.gpu_pods import GPU_RESOURCE, device_in_pod
 from fedjob_protocol._runtime.gpus import ALL_VISIBLE, GPUS_VARIABLE, gpus_variable
 from fedjob_protocol._user_code.settings import ConfigWithCode
-from fedjob_protocol.config import (
-    CLAIM_FOLDER,
-    CONFIG_VARIABLE,
-    LOG_FIELDS_VARIABLE,
-    LOG_FORMAT_VARIABLE,
-    STOPPED_EXIT_CODE_VARIABLE,
-    ClientConfig,
-)
+from fedjob_protocol.config import CLAIM_FOLDER, CONFIG_VARIABLE, STOPPED_EXIT_CODE_VARIABLE, ClientConfig
 
 MEMBERS_FOLDER: Final = "/members"
 """Mount path of the Secrets with the tokens of members."""
@@ -127,8 +127,7 @@ def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) 
         _check_gpus(section.gpus, section.template or {})
         body = _client(job, action, settings, section)
         template = section.template
-        gpu_variables = _gpu_variables(section)
-        body["containers"][0]["env"] += [{"name": name, "value": value} for name, value in gpu_variables.items()]
+        body["containers"][0]["env"] += env_entries(_gpu_variables(section))
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
     pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
@@ -193,15 +192,6 @@ def server_deployment(job: FederatedJob, serving: Serving, settings: JobSettings
     return owned(job, "apps/v1", "Deployment", serving.service, spec=spec)
 
 
-def _log_variables(job: FederatedJob, role: str, index: int, settings: JobSettings) -> list[Document]:
-    """Return the variables by which a program logs in JSON, with its job, role and index."""
-    if settings.log_format == "text":
-        return []
-    fields = {"job": f"{job.metadata.namespace}/{job.metadata.name}", "role": role, "index": index}
-    values = {LOG_FORMAT_VARIABLE: settings.log_format, LOG_FIELDS_VARIABLE: json.dumps(fields)}
-    return [{"name": name, "value": value} for name, value in values.items()]
-
-
 def _with_templates(
     job: FederatedJob,
     spec: Document,
@@ -219,7 +209,8 @@ def _with_templates(
     generated_container = spec["containers"][0]
     if role != PodRole.RESULTS:  # that pod serves nothing, and has a reader's credentials
         generated_container["env"] += credential_variables(job, role, index)
-    generated_container["env"] += _log_variables(job, role, index, settings)
+    job_name = f"{job.metadata.namespace}/{job.metadata.name}"
+    generated_container["env"] += env_entries(log_variables(settings, job=job_name, role=role, index=index))
     pod, container = templated(spec, template, settings)
     if store_secret := _store_secret(job, role):
         # This comes after the templates, since their `envFrom` would replace ours.
@@ -276,7 +267,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, section
         container["volumeMounts"].append({"name": STATE_VOLUME, "mountPath": STATE_FOLDER})
         is_first = action.ordinal == 0 or action.follows_refusals  # or nodes have refused all earlier pods
         variables = ledger_variables(job, is_first_pod=is_first and not continues_earlier_job)
-        container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
+        container["env"] += env_entries(variables)
     volumes += _initial_model_volumes(job, container) + _data_volumes(job, section, container)
     spec = _client_spec(job, action.index, container, volumes, settings)
     return with_room_for_gpus(spec, client_group(job, action.index), gpus_in(section), settings)

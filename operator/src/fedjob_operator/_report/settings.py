@@ -27,7 +27,7 @@ def training_settings(results: JobResults) -> dict[str, Any]:
         "model": _model(spec),
         **_by_group("trainer", groups, [group.trainer for group in groups]),
         **_by_group("args", groups, [shown_arguments(group) for group in groups]),
-        **_local_training(results),
+        **with_group_amounts(results, _in_effect(results)),
         "strategy": shown_strategy(spec),
         "clients": len(client_indices(results.job.status.layout)) or sum(map(group_size, groups)),
         "clientsPerRound": spec.round_policy.clients_per_round,
@@ -71,10 +71,6 @@ def _by_group(name: str, groups: Sequence[ClientGroup], values: Sequence[object]
     if len(set(values)) == 1:
         return {name: values[0]}
     return {f"{name} of {group.name}": value for group, value in zip(groups, values, strict=True)}
-
-
-def _local_training(results: JobResults) -> dict[str, Any]:
-    return with_group_amounts(results, _in_effect(results))
 
 
 def with_group_amounts(results: JobResults, training: Mapping[str, Any]) -> dict[str, Any]:

@@ -258,26 +258,20 @@ def _group_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
 
 
 def _external_group_problems(path: str, group: ClientGroup) -> Iterator[Problem]:
-    for name in _pod_settings(group):
-        yield Problem(f"{path}.{name}", "is not allowed for external groups")
+    pod_settings = {
+        "replicas": group.replicas,
+        "maxReplicas": group.max_replicas,
+        "clientsPerPod": group.clients_per_pod,
+        "volumeClaimTemplates": group.volume_claim_templates or None,
+        "template": group.template,
+    }
+    for name, value in pod_settings.items():
+        if value is not None:
+            yield Problem(f"{path}.{name}", "is not allowed for external groups")
     yield from site_pod_contradictions(path, group)
     members = group.external.members if group.external else ()
     if len(set(members)) < len(members):
         yield Problem(f"{path}.external.members", "a name is listed twice")
-
-
-def _pod_settings(group: ClientGroup) -> Iterator[str]:
-    """Yield the fields that a group sets for pods that the job starts itself."""
-    if group.replicas is not None:
-        yield "replicas"
-    if group.max_replicas is not None:
-        yield "maxReplicas"
-    if group.clients_per_pod is not None:
-        yield "clientsPerPod"
-    if group.volume_claim_templates:
-        yield "volumeClaimTemplates"
-    if group.template is not None:
-        yield "template"
 
 
 def _too_large_for_members(spec: FederatedJobSpec) -> Iterator[Problem]:

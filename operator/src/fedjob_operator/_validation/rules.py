@@ -136,40 +136,33 @@ def local_notes(job: FederatedJob) -> list[Problem]:
     return [*notes, *ignored_results_fields(job.spec)]
 
 
-def _cluster_fields_of_group(group: ClientGroup) -> Iterator[str]:
-    if group.image and not group.external:  # the sites of a federation get theirs
-        yield "image"
-    if group.volume_claim_templates:
-        yield "volumeClaimTemplates"
-    if group.template:
-        yield "template"
-    if group.external and group.external.token_secret_ref:
-        yield "external.tokenSecretRef"
+def _cluster_fields_of_group(group: ClientGroup) -> list[str]:
+    fields = {
+        "image": group.image and not group.external,  # the sites of a federation get theirs
+        "volumeClaimTemplates": group.volume_claim_templates,
+        "template": group.template,
+        "external.tokenSecretRef": group.external and group.external.token_secret_ref,
+    }
+    return [name for name, is_set in fields.items() if is_set]
 
 
-def _cluster_fields(spec: FederatedJobSpec) -> Iterator[str]:
-    if spec.client_state and not scripts_of(spec):  # a script's draft has it, and the run's folder does keep its state
-        yield "clientState"
-    if spec.code and spec.code.config_map:
-        yield "code"
-    if spec.object_store:
-        yield "objectStore"
-    if spec.aggregator.storage.model_dump(exclude_defaults=True):  # a stored spec has the defaults written out
-        yield "aggregator.storage"
-    if spec.aggregator.template:
-        yield "aggregator.template"
-    if spec.evaluation.gpus:
-        yield "evaluation.gpus"
-    if spec.evaluation.template:
-        yield "evaluation.template"
-    if spec.common_metadata:
-        yield "commonMetadata"
-    if spec.managed_by:
-        yield "managedBy"
-    if spec.serve.replicas:
-        yield "serve"
-    if spec.ttl_seconds_after_finished is not None:
-        yield "ttlSecondsAfterFinished"
+def _cluster_fields(spec: FederatedJobSpec) -> list[str]:
+    fields = {
+        # A script's draft has it, and the run's folder does keep its state.
+        "clientState": spec.client_state and not scripts_of(spec),
+        "code": spec.code and spec.code.config_map,
+        "objectStore": spec.object_store,
+        # A stored spec has the defaults written out.
+        "aggregator.storage": spec.aggregator.storage.model_dump(exclude_defaults=True),
+        "aggregator.template": spec.aggregator.template,
+        "evaluation.gpus": spec.evaluation.gpus,
+        "evaluation.template": spec.evaluation.template,
+        "commonMetadata": spec.common_metadata,
+        "managedBy": spec.managed_by,
+        "serve": spec.serve.replicas,
+        "ttlSecondsAfterFinished": spec.ttl_seconds_after_finished is not None,
+    }
+    return [name for name, is_set in fields.items() if is_set]
 
 
 def _opened_locations(spec: FederatedJobSpec) -> Iterator[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""Find the faults that fail a job: a round that was not trained as the manifest says, and a model that never changed."""
+"""Find faults that fail a job: a round that was not trained as the manifest says, and a model that never changed."""
 
 from collections.abc import Mapping
 from typing import Final
