@@ -33,7 +33,7 @@ from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.exits import EXITS, TOO_MANY_EXITS, ExitTimes, local_exits
 from fedjob_workloads._studies.survival.likelihood import AcrossSites, WithinSites
-from fedjob_workloads._studies.survival.times import exact_times, is_stratified_by_site, local_strata
+from fedjob_workloads._studies.survival.times import exact_times, local_strata
 
 _SENSITIVITY: Final = "sensitivity"
 
@@ -54,13 +54,13 @@ class FineGrayModel(CoxModel):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        if is_stratified_by_site(self.view.formula):
+        if self.view.formula.is_stratified_by_site:
             return super().preparations()
         return {**super().preparations(), EXITS: self._exit_times}
 
     @override
     def estimator(self, design: Design, *, is_robust: bool = False) -> Estimator:
-        if is_stratified_by_site(self.view.formula):
+        if self.view.formula.is_stratified_by_site:
             return self.within_sites(design)
         exits = self._exit_times.exits
         if exits is None or len(exits.timeline.times) * (len(design) + 1) >= MAX_EXACT:
@@ -77,7 +77,7 @@ class FineGrayModel(CoxModel):
 
     @override
     def within_sites(self, design: Design) -> Estimator:
-        grid = None if is_stratified_by_site(self.view.formula) else self.view.parameters.time_grid
+        grid = None if self.view.formula.is_stratified_by_site else self.view.parameters.time_grid
         likelihood = _WithinSites(design=design, outcome=self.view.outcome, grid=grid, view=self.view)
         return CoxFit(likelihood, self.view.rows, is_robust=True)
 

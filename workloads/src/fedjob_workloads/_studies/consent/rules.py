@@ -45,7 +45,7 @@ def model_objections(trainers: Sequence[str], model: str) -> Iterator[Objection]
 
 def event_time_refusals(study: StudySettings, consents: Consents) -> Iterator[str]:
     """Refuse a Cox model that compares the patients of different sites at exact times, unless the site consents."""
-    is_within_sites = any(node.is_constant(SITE) for node in select(study).formula.strata)
+    is_within_sites = select(study).formula.is_stratified_by_site
     if _has_exact_times(study) and not is_within_sites and not consents.event_times:
         yield NO_CONSENT
 

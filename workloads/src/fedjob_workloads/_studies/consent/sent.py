@@ -12,7 +12,6 @@ from fedjob_workloads._studies.consent.facts import StudyAtSite
 from fedjob_workloads._studies.consent.sum_kinds import Listed, Need, sum_kind
 from fedjob_workloads._studies.schemas.inputs import InputKind, study_inputs
 from fedjob_workloads._studies.schemas.validation import LEAVE_SITE_OUT
-from fedjob_workloads._tables.formula.tree import SITE
 
 
 def _inputs(facts: StudyAtSite) -> set[InputKind]:
@@ -149,7 +148,7 @@ def follow_up(facts: StudyAtSite) -> Iterator[str]:
 def log_rank_within_sites(facts: StudyAtSite) -> Iterator[str]:
     """Word the stratified test that each site computes from its own times."""
     study = facts.settings
-    is_within_sites = any(node.is_constant(SITE) for node in facts.selection.formula.strata)
+    is_within_sites = facts.selection.formula.is_stratified_by_site
     if facts.is_survival and is_within_sites and study.by and (study.times or study.periods):
         yield f"for the stratified log-rank test: the observed less the expected events by {study.by}, but no time"
 

@@ -27,8 +27,7 @@ def _outcome_among_terms(formula: Formula, time: Node) -> Iterator[str]:
     known_later = (time.columns | formula.outcome.columns) - _origin_columns(time)
     if formula.start:
         known_later -= formula.start.columns
-    in_terms = [variable for term in formula.terms for variable in term]
-    right_side = distinct([*in_terms, *formula.offsets, *formula.strata])
+    right_side = distinct([*formula.in_terms, *formula.offsets, *formula.strata])
     if names := [variable.text for variable in right_side if variable.columns & known_later]:
         problem = f"the time or event of Surv() is on both sides of the formula, in {shortened(names, 4)}"
         remedy = (
@@ -51,7 +50,7 @@ def _unbalanced_subgroups(formula: Formula, treatment_model: Formula) -> Iterato
     """
     treatment = _inputs((treatment_model.outcome,))
     weighted = [_inputs(term) for term in treatment_model.terms]
-    adjusted = _inputs(tuple(node for term in formula.terms for node in term))
+    adjusted = _inputs(formula.in_terms)
     for modifier in _modifiers(formula, treatment):
         own = _inputs((modifier,))
         confounders = [

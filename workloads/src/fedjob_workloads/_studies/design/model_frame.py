@@ -57,6 +57,11 @@ class Consent:
         return any(figure in names for figure in figures)
 
     @property
+    def least_patients(self) -> int:
+        """The fewest patients that a sum of this site may describe, by its own limit and by that of its project."""
+        return max(self.min_cell, self.clearance.min_cell if self.clearance else 1)
+
+    @property
     def score_groups(self) -> bool:
         """True if rows may be grouped by a model's score, although two similar models' groups differ by single rows."""
         allows_small_groups = self.clearance.is_exception if self.clearance else self.min_cell == 1
@@ -78,6 +83,8 @@ class Frame:
     """The number of rows before the subset."""
     is_partial: bool = False
     """True if the file has rows that no client offers."""
+    is_eligible: Any
+    """For each offered row, whether it is in the subset."""
     eligible: int
     """The number of rows in the subset, complete or not."""
     missing: tuple[int, ...]
@@ -195,6 +202,7 @@ def model_frame(
         clusters=_clusters(formula.cluster, groups, patients, rows),
         offered_patients=patients,
         offered=len(is_analysed),
+        is_eligible=is_eligible,
         eligible=int(is_eligible.sum()),
         missing=tuple(missing),
         undefined=tuple(undefined),

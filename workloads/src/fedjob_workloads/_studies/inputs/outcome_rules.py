@@ -37,8 +37,7 @@ class Tally(NamedTuple):
 
 def arm_variables(selection: Selection) -> tuple[Node, ...]:
     """Return the treatment, or the variables that may be one if the study names none."""
-    study = selection.parameters
-    named = distinct([selection.by, study.variable(study.effect) if study.effect else None])
+    named = distinct([selection.by, selection.treatment])
     return named or distinct(term[0] for term in selection.formula.terms if len(term) == 1)
 
 

@@ -219,7 +219,7 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
         crude = [term for term in crude if name_key(term.column or "") == by]
 
     # Without covariates, a site's estimate and its error follow from its counts of arms and outcomes.
-    has_covariates = any(node.columns - by_columns for term in words.formula.terms for node in term)
+    has_covariates = any(node.columns - by_columns for node in words.formula.in_terms)
     has_categorical_outcome = bool(result.other_levels) and not words.is_survival
     without_effect: set[str] = set()
     if has_categorical_outcome and not has_covariates:

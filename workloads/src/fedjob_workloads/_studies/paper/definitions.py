@@ -5,22 +5,9 @@ group has all rows of ``stage == "IV"``. Where it is not that plain, the variabl
 """
 
 from collections.abc import Iterable
-from typing import Final
 
-from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.functions import COMPARISONS, joined_conditions, unwrapped
 from fedjob_workloads._tables.formula.tree import SITE, Node
-
-_COMPARISONS: Final = ("==", "!=", "<", "<=", ">", ">=")
-
-
-def conditions_of(subset: Node | None) -> list[Node]:
-    """Split a subset at each ``&``."""
-    if subset is None:
-        return []
-    node = unwrapped(subset)
-    if node.is_call("&"):
-        return [condition for argument in node.arguments for condition in conditions_of(argument)]
-    return [node]
 
 
 def columns_of(nodes: Iterable[Node | None]) -> set[str]:
@@ -35,17 +22,17 @@ def columns_of(nodes: Iterable[Node | None]) -> set[str]:
 
 def is_fixed(variable: Node, subsets: Iterable[Node | None], *, is_binary: bool = False) -> bool:
     """Return whether some subsets leave a variable one value. Any comparison does that to one of 0 and 1."""
-    conditions = [condition for subset in subsets for condition in conditions_of(subset)]
+    conditions = [condition for subset in subsets for condition in joined_conditions(subset)]
     fixed = [*conditions, *(unwrapped(each.arguments[0]) for each in conditions if each.is_call("!"))]
     for condition in conditions:
         is_one_of_one = condition.is_call("%in%") and _is_one_value(condition.arguments[1])
-        if is_one_of_one or condition.is_call(*(_COMPARISONS if is_binary else ["=="])):
+        if is_one_of_one or condition.is_call(*(COMPARISONS if is_binary else ["=="])):
             sides = [unwrapped(side) for side in condition.arguments if columns_of([side])]
             if len(sides) == 1 and (condition.is_call("==", "%in%") or sides[0].key == variable.key):
                 fixed += sides
     keys = {node.key for node in fixed}
     columns = columns_of(node for node in fixed if node.kind != "Call")
-    return columns_of([variable]) <= columns or all(part.key in keys for part in conditions_of(variable))
+    return columns_of([variable]) <= columns or all(part.key in keys for part in joined_conditions(variable))
 
 
 def _is_one_value(values: Node) -> bool:

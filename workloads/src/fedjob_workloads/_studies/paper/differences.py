@@ -17,11 +17,11 @@ from fedjob_operator._report.document import ArmRow, ArmTable, ArmVariable
 from fedjob_operator._report.suppression import is_small
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.paper.by_arm import HIDDEN_CELL, arm_table, has_hidden
-from fedjob_workloads._studies.paper.definitions import columns_of, conditions_of
+from fedjob_workloads._studies.paper.definitions import columns_of
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.result import TableOne
-from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.functions import joined_conditions, unwrapped
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import SITE, Node
 
@@ -128,7 +128,7 @@ class ShownCounts:
         }
         self._models = [_Tally(levels | _counts(main))]
         self._shown = [*self._models, *(_Tally({_ROWS: rows}) for rows in stages)]
-        subset = tuple(conditions_of(main.settings.subset))
+        subset = tuple(joined_conditions(main.settings.subset))
         self._partitions = _Partitions(_Tally(self._models[0].counts, subset), report.min_cell)
         self._partitions.shown.append(_Tally({_ROWS: flow.eligible}, subset))
         if not report.is_total_hidden:
@@ -136,8 +136,8 @@ class ShownCounts:
 
     def add(self, model: Wording) -> frozenset[Counts]:
         """Return the kinds of count that a further model must hide, and remember the others."""
-        inherited = {node.key for node in conditions_of(self._main.settings.subset)}
-        subset = tuple(conditions_of(model.settings.subset))
+        inherited = {node.key for node in joined_conditions(self._main.settings.subset)}
+        subset = tuple(joined_conditions(model.settings.subset))
         conditions = tuple(node for node in subset if node.key not in inherited)
         tally = _Tally(_counts(model), conditions)
         eligible = _Tally({_ROWS: model.result.flow.eligible}, conditions)

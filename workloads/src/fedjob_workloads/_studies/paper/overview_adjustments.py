@@ -13,9 +13,9 @@ def adjustment(words: Wording, exposure: str) -> str:
     formula = words.formula
     treatment = words.selection.treatment_model
     variables = {
-        "weighted for": [node for term in treatment.terms for node in term] if treatment else [],
-        "adjusted for": [node for term in formula.terms for node in term],
-        "stratified by": list(formula.strata),
+        "weighted for": treatment.in_terms if treatment else (),
+        "adjusted for": formula.in_terms,
+        "stratified by": formula.strata,
     }
     phrases = []
     for verb, nodes in variables.items():

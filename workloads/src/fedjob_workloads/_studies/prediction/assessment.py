@@ -146,7 +146,7 @@ class Assessment:
     def _flags(self, frame: Frame) -> dict[str, float]:
         outcome = self.view.outcome
         predictors, seen = self._unchecked(frame)
-        least = limits.least_patients(frame)
+        least = frame.consent.least_patients
         sizes = [count_patients(cell, frame.patients) for cell in limits.outcome_cells(outcome, seen)]
         flags = {
             "extreme": not np.abs(predictors).max() <= link_of(outcome.model).largest_predictor,

@@ -25,7 +25,7 @@ from fedjob_workloads._studies.schemas.equation import (
 from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._tables.formula.derived import spelled_out
 from fedjob_workloads._tables.formula.terms import label
-from fedjob_workloads._tables.formula.tree import SITE, Node, column
+from fedjob_workloads._tables.formula.tree import Node, column
 from fedjob_workloads._tables.newton.reasons import SEPARATED
 
 MAX_HAZARDS: Final = 1000
@@ -119,7 +119,7 @@ def _obstacles_to_risks(view: View) -> Iterator[str]:
     for name in ("competing", "propensity", "periods"):
         if getattr(study, name):
             yield f"a model with {name} keeps no baseline from which they would follow"
-    if any(node.is_constant(SITE) for node in view.formula.strata):
+    if view.formula.is_stratified_by_site:
         yield _OWN_BASELINES
     if not study.times:
         yield "the baseline hazard is kept only at the study's times; state these in times, and fit it again"

@@ -29,18 +29,12 @@ _LEAST_DEVIATION: Final = 0.1
 """The standard deviation that measurements must add to the predictors, so that a tiny coefficient does not count."""
 
 
-def least_patients(frame: Frame) -> int:
-    """Return the fewest patients that a sum of this site may describe."""
-    consent = frame.consent
-    return max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
-
-
 def has_rare_combination(frame: Frame, outcome: Outcome, risk_model: RiskModel) -> bool:
     """Return whether the predictions follow from factors alone, of which few patients have some combination.
 
     Everyone then knows the prediction of each combination, and can solve the Brier score for its events.
     """
-    least = least_patients(frame)
+    least = frame.consent.least_patients
     clearance = frame.consent.clearance
     if least == 1 or outcome.family.is_linear or (clearance and clearance.is_exception):
         return False
@@ -60,7 +54,7 @@ def has_rare_combination(frame: Frame, outcome: Outcome, risk_model: RiskModel) 
 
 def is_concentrated(frame: Frame, outcome: Outcome, predictors: Floats) -> bool:
     """Return whether some predictors put the weight of a sum on too few patients."""
-    least = least_patients(frame)
+    least = frame.consent.least_patients
     family = outcome.family
     if least == 1 or family.is_linear:  # whose sums follow from those of the study's own fit
         return False
@@ -96,7 +90,7 @@ def outcome_cells(outcome: Outcome, seen: Observed) -> tuple[Any, Any]:
 
 def blocks(frame: Frame, predictors: Floats, cells: tuple[Any, Any]) -> Any:
     """Return each row's block, numbered from the lowest predictor up."""
-    least = least_patients(frame)
+    least = frame.consent.least_patients
     if least == 1:
         return ranks(predictors)
     pieces = quantile_groups(ranks(predictors), _MOST_BLOCKS)

@@ -42,8 +42,7 @@ class Overlap(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        consent = frame.consent
-        least = max(consent.min_cell, consent.clearance.min_cell if consent.clearance else 1)
+        least = frame.consent.least_patients
         site = self.weights.rows(frame)
         tenths = np.round(site.propensities * BINS, 8)  # a share of exactly one half must not depend on its last bit
         bins = np.minimum(tenths.astype(np.int64), BINS - 1)

@@ -25,9 +25,8 @@ from fedjob_workloads._studies.rounds.standardisation import Standardisation
 from fedjob_workloads._studies.rounds.task import Task
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.schemas.effects import containing, follows_from
-from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import Formula, label
-from fedjob_workloads._tables.formula.tree import SITE, FormulaError, Node
+from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.newton.reasons import SEPARATED
 
 TREATMENT_DESIGN: Final = "propensity-design"
@@ -60,16 +59,10 @@ class TreatmentModel:
         return Outcome(self.formula.outcome, "logistic", levels, events=levels[1:])
 
     @cached_property
-    def levels(self) -> dict[str, Levels]:
-        """The levels of each categorical variable among the terms, by its key."""
-        factor_keys = self.view.factors | {SITE}
-        variables = (variable for term in self.formula.terms for variable in term)
-        return {variable.key: self.view.levels(variable) for variable in variables if variable.key in factor_keys}
-
-    @cached_property
     def standardisation(self) -> Standardisation:
         """The task `TREATMENT_DESIGN`."""
-        columns = coded_columns(self.formula.terms, self.levels, has_intercept=True, worded=self.view.worded)
+        levels = self.view.factor_levels(self.formula.in_terms)
+        columns = coded_columns(self.formula.terms, levels, has_intercept=True, worded=self.view.worded)
         intercept = Column()
         return Standardisation(Design((intercept, *columns)), self.view.rows, centres=True)
 

@@ -107,6 +107,11 @@ class View:
             raise FormulaError(f"the levels of {variable.text} are not known; state them in factor(x, levels = c(…))")
         return tuple(self.level_rows[variable.key])
 
+    def factor_levels(self, variables: Iterable[Node]) -> dict[str, Levels]:
+        """Return the levels of the factors among some variables, by their keys. ``.site`` is a factor."""
+        keys = self.factors | {SITE}
+        return {variable.key: self.levels(variable) for variable in variables if variable.key in keys}
+
     @cached_property
     def outcome(self) -> Outcome:
         """The model, and the coding of its outcome."""
@@ -134,9 +139,7 @@ class View:
         """The task `DESIGN`. Cox, ordinal and stratified models have a baseline in place of the intercept."""
         formula = self.formula
         has_baseline = not self.outcome.family.has_intercept or formula.has_site_intercepts
-        variables = {variable for term in formula.terms for variable in term}
-        factor_keys = self.factors | {SITE}
-        levels = {variable.key: self.levels(variable) for variable in variables if variable.key in factor_keys}
+        levels = self.factor_levels(formula.in_terms)
         has_constant = formula.has_intercept or has_baseline
         columns = coded_columns(formula.terms, levels, has_intercept=has_constant, worded=self.worded)
         if not columns and not has_constant:

@@ -10,9 +10,7 @@ from collections.abc import Iterable
 from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer, Line
 from fedjob_workloads._studies.schemas.selection import Selection
-from fedjob_workloads._studies.schemas.settings import (
-    StudySettings,
-)
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.terms import distinct, expand
 from fedjob_workloads._tables.formula.tree import Node
 from fedjob_workloads._tables.schemas.estimates import Effect, Part
@@ -99,10 +97,9 @@ def containing(treatment: Node, variables: Iterable[Node | None]) -> list[Node]:
 
 def joint_variables(selection: Selection) -> list[Node]:
     """Return the variables that compute with the treatment and another input, such as ``I(arm * age)``."""
-    parameters = selection.parameters
-    if parameters.effect is None:
+    treatment = selection.treatment
+    if treatment is None:
         return []
-    treatment = parameters.variable(parameters.effect)
     changing = containing(treatment, selection.formula.variables)
     return [variable for variable in changing if not follows_from(variable, treatment)]
 

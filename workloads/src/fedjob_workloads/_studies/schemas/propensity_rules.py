@@ -45,14 +45,14 @@ def _in_roles(study: StudySettings, formula: Formula, model: Formula) -> Iterato
         known_later = treatment.columns  # a change from baseline may be weighted for its baseline
     if formula.time and len(formula.time.columns) == 1:
         known_later |= formula.time.columns
-    covariates = distinct(variable for term in model.terms for variable in term)
+    covariates = distinct(model.in_terms)
     has_whole_outcome = formula.outcome.columns <= {key for variable in covariates for key in variable.columns}
     if has_whole_outcome:
         known_later |= formula.outcome.columns
     for variable in covariates:
         if variable.columns & known_later:
             yield f"{variable.text} in propensity reads the treatment or the outcome; use only what was known before"
-    in_terms = (node for term in formula.terms for variable in term for node in variable.walk())
+    in_terms = (node for variable in formula.in_terms for node in variable.walk())
     if not study.has_dot and all(node.key != treatment.key for node in in_terms):
         yield f"propensity models {treatment.text}, which is no term of the formula; add it"
     if study.effect and study.variable(study.effect).key != treatment.key:

@@ -10,9 +10,7 @@ from functools import cached_property, lru_cache
 from typing import Final
 
 from fedjob_protocol._tables.keys import in_order, name_key
-from fedjob_workloads._studies.schemas.plan import (
-    MAX_MODELS,
-)
+from fedjob_workloads._studies.schemas.plan import MAX_MODELS
 from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula import functions
 from fedjob_workloads._tables.formula.derived import as_groups, visible_columns
@@ -40,6 +38,11 @@ class Selection:
             return as_groups(study.variable(study.by))
         except FormulaError as error:
             raise FormulaError(f"by: {error}") from None
+
+    @cached_property
+    def treatment(self) -> Node | None:
+        """The variable that ``effect`` names."""
+        return self.parameters.variable(self.parameters.effect) if self.parameters.effect else None
 
     @cached_property
     def treatment_model(self) -> Formula | None:
@@ -89,8 +92,7 @@ class Selection:
         """The variables of the formula, then each column that they read or that Table 1 describes."""
         columns = (node for variable in self.modelled for node in variable.walk() if node.kind == "Column")
         derived = (node for variable in self.modelled for node in visible_columns(variable))
-        treatment = self.parameters.variable(self.parameters.effect) if self.parameters.effect else None
-        further = distinct([self.by, *self.described, *derived, treatment])
+        further = distinct([self.by, *self.described, *derived, self.treatment])
         inputs = (node for variable in further for node in variable.walk() if node.kind == "Column")
         return distinct([*self.modelled, *columns, *further, *inputs])
 
@@ -129,9 +131,9 @@ class Selection:
     @cached_property
     def plain(self) -> frozenset[str]:
         """The columns that are in the model as they are, so that their own kind decides how they are coded."""
-        variables = [variable for term in self.formula.terms for variable in term]
+        variables = list(self.formula.in_terms)
         if self.treatment_model:
-            variables += [variable for term in self.treatment_model.terms for variable in term]
+            variables += self.treatment_model.in_terms
         if not self.has_coded_outcome:
             variables.append(self.formula.outcome)
         nodes = map(functions.unwrapped, variables)  # without parentheses and I()

@@ -7,7 +7,7 @@
 from fedjob_protocol._tables.keys import value_key
 from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._tables.formula.terms import Formula, Term
-from fedjob_workloads._tables.formula.tree import SITE, FormulaError
+from fedjob_workloads._tables.formula.tree import FormulaError
 
 
 def check_survival(study: StudySettings, formula: Formula) -> None:
@@ -21,8 +21,8 @@ def check_survival(study: StudySettings, formula: Formula) -> None:
         _check_competing(study)
     _check_times("times", study.times, study.time_grid)
     if study.periods:
-        has_exact_model = any(node.is_constant(SITE) for node in formula.strata)
-        _check_times("periods", study.periods, None if has_exact_model else study.time_grid)
+        grid = None if formula.is_stratified_by_site else study.time_grid  # a model within sites has exact times
+        _check_times("periods", study.periods, grid)
         varying_term(study, formula)
 
 

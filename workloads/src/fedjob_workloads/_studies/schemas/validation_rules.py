@@ -59,7 +59,7 @@ def _check_definitions(source: EarlierModel, formula: Formula) -> None:
     if _keys(formula.offsets) != _keys(map(parse, source.offsets)):
         raise FormulaError(f"the model to validate has other offsets ({', '.join(source.offsets) or 'none'}); {remedy}")
     earlier = _keys(map(parse, source.variables))
-    for variable in (variable for term in formula.terms for variable in term):
+    for variable in formula.in_terms:
         definition = spelled_out(variable).text
         if parse(definition).key not in earlier:
             raise FormulaError(f"the model to validate has no {definition}; {remedy}")

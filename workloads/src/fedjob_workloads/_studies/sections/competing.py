@@ -38,7 +38,6 @@ from fedjob_workloads._studies.survival.kaplan_meier import plain_time
 from fedjob_workloads._studies.survival.other_events import with_other_events
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.schemas.estimates import Effect
 
 
@@ -70,7 +69,7 @@ class CompetingSection(Section):
     def tasks(self) -> Mapping[str, Task]:
         if not self._causes or not self.view.is_done(FOLLOW_UP):  # a misspelt cause ends the study here, after round 1
             return {}
-        needs_exits = not self._survival.obstacle_to_curves or not is_stratified_by_site(self.view.formula)
+        needs_exits = not self._survival.obstacle_to_curves or not self.view.formula.is_stratified_by_site
         tasks = {
             EXITS: ExitTimes(self.view) if needs_exits else None,
             CAUSE_TABLE: self._table,
@@ -167,7 +166,7 @@ class CompetingSection(Section):
         if cause.code == EVENT:
             return model.estimator(view.design, is_robust=is_robust)
         timeline = self._exits.of(cause.code) if self._exits else None
-        if timeline is None and not is_stratified_by_site(view.formula):
+        if timeline is None and not view.formula.is_stratified_by_site:
             return None
         likelihood = with_other_events(model.likelihood(view.design, is_robust=is_robust), cause.outcome, timeline)
         fit = _CompetingFit(likelihood, view.rows, is_robust)

@@ -29,7 +29,6 @@ from fedjob_workloads._studies.sections.regression import MAIN, RegressionSectio
 from fedjob_workloads._studies.survival.baseline_hazard import baseline_hazard
 from fedjob_workloads._studies.survival.cox import CoxModel
 from fedjob_workloads._studies.survival.likelihood import AcrossSites
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import source_column
 from fedjob_workloads._tables.formula.terms import label
 from fedjob_workloads._tables.formula.tree import Node
@@ -71,7 +70,7 @@ class EffectsSection(Section):
         if self.view.parameters.effect is None:
             return
         treatment = self._treatment
-        for variable in dict.fromkeys(variable for term in self.view.formula.terms for variable in term):
+        for variable in self.view.formula.in_terms:
             if treatment.named.columns <= variable.columns and variable not in treatment.changing:
                 name = treatment.named.text
                 yield f"the effect of {name} holds {variable.text} fixed, although both come from the same columns"
@@ -104,9 +103,8 @@ class EffectsSection(Section):
 
     @cached_property
     def _treatment(self) -> Treatment:
-        parameters = self.view.parameters
-        assert parameters.effect is not None
-        return Treatment(self.view, parameters.variable(parameters.effect))
+        assert self.view.selection.treatment is not None
+        return Treatment(self.view, self.view.selection.treatment)
 
     @cached_property
     def _means(self) -> Means:
@@ -139,7 +137,7 @@ class EffectsSection(Section):
             "with periods, the hazards are not taken as proportional": parameters.periods,
             "with Surv(start, stop, event), a row need not be a patient who is followed from time 0": formula.start,
             "with strata(.site), they need a linear, logistic or Poisson model without weights; write .site instead": (
-                is_stratified_by_site(formula) and (not is_glm or parameters.propensity)
+                formula.is_stratified_by_site and (not is_glm or parameters.propensity)
             ),
             "they would depend on each site's random intercept; write .site instead": (
                 formula.has_random_intercept and not family.is_linear

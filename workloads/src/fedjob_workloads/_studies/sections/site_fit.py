@@ -19,8 +19,7 @@ def site_design(view: View) -> Design:
     without_site = (tuple(variable for variable in term if variable.key != SITE) for term in view.formula.terms)
     terms = [term for term in dict.fromkeys(without_site) if term]
     terms.sort(key=len)  # main effects before interactions
-    variables = (variable for term in terms for variable in term)
-    levels = {variable.key: view.levels(variable) for variable in variables if variable.key in view.factors}
+    levels = view.factor_levels(view.formula.in_terms)
     columns = coded_columns(terms, levels, has_intercept=True, worded=view.worded)
     if view.outcome.family.has_intercept:
         intercept = Column()

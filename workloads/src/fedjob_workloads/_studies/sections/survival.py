@@ -37,7 +37,6 @@ from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
 from fedjob_workloads._studies.survival.proportionality import Proportionality
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import label
 
@@ -61,7 +60,7 @@ class SurvivalSection(Section):
         if self._any_site_reports("seems-to-recur") and not self.view.is_clustered:
             problem = "events seem to recur, which would make the intervals too narrow"
             raise UnsettledError(f"{problem}; add cluster() of the patient's id to the formula")
-        if self._any_site_reports("loses-events") and not is_stratified_by_site(self.view.formula):
+        if self._any_site_reports("loses-events") and not self.view.formula.is_stratified_by_site:
             raise UnsettledError(f"{_LOST_EVENTS}; use a finer grid or exact times, or {STRATIFY}")
         overflows = self.view.memory(MAIN).get(OVERFLOWS, 0)
         if overflows >= MAX_OVERFLOWS:
@@ -103,7 +102,7 @@ class SurvivalSection(Section):
         if formula.time is None:
             return
         if grid and self.view.is_done(EVENT_TIMES):
-            is_exact = is_stratified_by_site(formula)
+            is_exact = formula.is_stratified_by_site
             where = "in the curves, but not in the model" if is_exact else "in the model, its tests and the curves"
             yield f"times are rounded up to multiples of {grid:.15g} (timeGrid) {where}"
             if formula.start:

@@ -24,7 +24,6 @@ from fedjob_workloads._studies.survival.median_follow_up import bounded_follow_u
 from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK, StratifiedLogRank
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
 
 class SurvivalSummarySection(Section):
@@ -106,7 +105,7 @@ class SurvivalSummarySection(Section):
             return None
         if any(self.view.memory(FOLLOW_UP).get(flag) for flag in ("recurs", "seems-to-recur", "fine-grid")):
             return None
-        if is_stratified_by_site(self.view.formula):
+        if self.view.formula.is_stratified_by_site:
             return StratifiedLogRank(self.view, self._curves.levels, timeline=None)
         timeline = EventTimes(self.view).timeline
         task = StratifiedLogRank(self.view, self._curves.levels, timeline)

@@ -238,8 +238,7 @@ class TableOneSection(Section):
         formula = self.view.formula
         if variable.alias and variable.key == formula.outcome.key:  # it may read the same columns as the time
             return "Outcome"
-        covariates = (covariate for term in formula.terms for covariate in term)
-        if any(variable.columns <= covariate.columns for covariate in covariates):
+        if any(variable.columns <= covariate.columns for covariate in formula.in_terms):
             return "Baseline"
         if formula.time is not None and variable.columns <= formula.time.columns:
             return "Time"

@@ -14,7 +14,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_workloads._studies.site.project.parts import hidden_conditions, inner_breaks, parsed
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._tables.formula import functions
-from fedjob_workloads._tables.formula.functions import CONDITIONS, operands, unwrapped
+from fedjob_workloads._tables.formula.functions import CONDITIONS, joined_conditions, operands, unwrapped
 from fedjob_workloads._tables.formula.terms import distinct
 from fedjob_workloads._tables.formula.tree import Node
 
@@ -32,12 +32,9 @@ class _Threshold(NamedTuple):
 
 def singling_subset(subset: Node, sample: Sample) -> Iterator[Node]:
     """Yield the parts of a subset that break the rule. One criterion, like ``age >= 18``, may leave out a few rows."""
-    subset = unwrapped(subset)
-    if subset.is_call("&"):
-        for part in subset.arguments:
-            yield from singling_subset(part, sample)
-    elif sum(not condition.is_call("!") for condition in _conditions(subset)) > 1:
-        yield from singling_variables([subset], sample)
+    for part in joined_conditions(subset):
+        if sum(not condition.is_call("!") for condition in _conditions(part)) > 1:
+            yield from singling_variables([part], sample)
 
 
 def singling_variables(variables: Iterable[Node], sample: Sample, described: Collection[Node] = ()) -> Iterator[Node]:

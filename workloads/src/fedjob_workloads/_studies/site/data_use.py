@@ -12,7 +12,6 @@ from typing_extensions import override
 
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Design
-from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.schemas.selection import select
 from fedjob_workloads._tables.formula.functions import source_column
@@ -34,11 +33,8 @@ class StudyDataUse(DataUse):
         self._frames = frames
         self._offered_rows = offered_rows
         self._selections = [frame.selection for frame in frames]
-        frame = frames[0]
-        self._frame = frame
-        self._selection = frame.selection
-        self._formula = frame.selection.formula
-        self._study = frame.selection.parameters
+        self._frame = frames[0]
+        self._selection = self._frame.selection
 
     @override
     def named_columns(self) -> frozenset[str]:
@@ -63,7 +59,7 @@ class StudyDataUse(DataUse):
 
     @override
     def grouping_columns(self) -> frozenset[str]:
-        strata = filter(None, map(source_column, self._formula.strata))
+        strata = filter(None, map(source_column, self._selection.formula.strata))
         return self._selection.categorical.union(strata)
 
     @override
@@ -86,15 +82,11 @@ class StudyDataUse(DataUse):
     def reported_counts(self, train: Rows, test: Rows) -> Iterator[Grouping]:
         """Yield the offered rows by their box in the flow chart, and by the missing values of each column."""
         frame = self._frame
-        subset = self._study.subset
-        is_eligible = np.ones(frame.offered, bool)
-        if subset is not None:
-            is_eligible = evaluate(subset, frame.columns).numbers(subset) == 1
         is_analysed = np.isin(np.arange(frame.offered), frame.rows)
-        yield Grouping(cells_of([is_eligible, is_analysed]), frame.offered_patients)
+        yield Grouping(cells_of([frame.is_eligible, is_analysed]), frame.offered_patients)
         required_keys = {key for variable in self._selection.required for key in variable.columns}
         for key in required_keys & frame.columns.keys():
-            is_dropped = is_eligible & np.isnan(frame.columns[key].data)
+            is_dropped = frame.is_eligible & np.isnan(frame.columns[key].data)
             yield Grouping(is_dropped.astype(int), frame.offered_patients)
 
     @override

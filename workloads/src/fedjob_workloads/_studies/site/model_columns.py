@@ -20,7 +20,6 @@ from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._studies.site.sample import Sample, expressions
 from fedjob_workloads._studies.survival.disclosure import local_events
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import Levels, has_levels, operands
 from fedjob_workloads._tables.formula.terms import Term, distinct, label
 from fedjob_workloads._tables.formula.tree import Node
@@ -127,7 +126,7 @@ class ModelColumns:
     def fitted_columns(self) -> Array:
         """``(rows, columns)``: the values that the fits multiply by each other, and sum."""
         formula = self._formula
-        strata = () if is_stratified_by_site(formula) else self._strata  # within sites, no sum is by stratum
+        strata = () if formula.is_stratified_by_site else self._strata  # within sites, no sum is by stratum
         others = distinct([formula.outcome, *formula.offsets, *strata, *self._arm])
         columns = [Column(), *self._columns, *self._main_effects(others), *self._coded(self._balanced)]
         return Design(tuple(dict.fromkeys(columns))).matrix(self.frame)

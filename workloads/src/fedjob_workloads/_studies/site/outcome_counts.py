@@ -60,6 +60,7 @@ class _Counter:
         self._selection = frame.selection
         self._min_cell = min_cell
         self._is_in_project = frame.consent.clearance is not None
+        self._is_compared = frame.is_eligible | self._is_in_project  # a project compares the whole cohort
 
     def gaps_in(self, arm: Arm) -> Tally:
         """Count the patients of an arm, and those with a gap. A variable that cannot be the treatment has none."""
@@ -85,22 +86,14 @@ class _Counter:
             yield from (f"{cause}/{flag}" for flag in rules.cause_flags(tally, self._min_cell))
 
     @cached_property
-    def _is_compared(self) -> Array:
-        subset = self._selection.parameters.subset
-        if subset is None or self._is_in_project:
-            return np.ones(self._frame.offered, dtype=bool)
-        return np.asarray(evaluate(subset, self._frame.columns).numbers(subset) == 1)
-
-    @cached_property
     def _has_gap(self) -> Array:
         """Flag the rows without an outcome or a time. Round 1 warns of those that are undefined, as log(-1) is."""
         formula = self._selection.formula
         columns = self._frame.columns
         flags = np.zeros(self._frame.offered, dtype=bool)
         for node in filter(None, (formula.outcome, formula.time)):
-            if (
-                self._is_in_project and len(node.columns) > 1
-            ):  # one column could choose the rows in which another counts
+            # One column could choose the rows in which another counts.
+            if self._is_in_project and len(node.columns) > 1:
                 continue
             lacks_a_cell = np.any([np.isnan(columns[key].data) for key in node.columns], axis=0)
             flags |= lacks_a_cell & np.isnan(evaluate(node, columns).data)

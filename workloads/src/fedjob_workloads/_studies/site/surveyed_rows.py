@@ -20,8 +20,7 @@ from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.summary import Kind
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.schemas.selection import Selection
-from fedjob_workloads._tables.formula.functions import unwrapped
-from fedjob_workloads._tables.formula.tree import Node
+from fedjob_workloads._tables.formula.functions import joined_conditions
 from fedjob_workloads._tables.reading.table import Column
 
 
@@ -80,14 +79,8 @@ def blinded_columns(frames: Collection[Frame]) -> frozenset[str]:
 def _lies_within(inner: Selection, outer: Selection) -> bool:
     """Return whether each row of one model is a row of another, in any table."""
     has_variables = {node.key for node in outer.required} <= {node.key for node in inner.required}
-    return has_variables and _conditions(outer.parameters.subset) <= _conditions(inner.parameters.subset)
-
-
-def _conditions(subset: Node | None) -> set[str]:
-    if subset is None:
-        return set()
-    node = unwrapped(subset)
-    return {key for part in node.arguments for key in _conditions(part)} if node.is_call("&") else {node.key}
+    of_inner = {node.key for node in joined_conditions(inner.parameters.subset)}
+    return has_variables and all(node.key in of_inner for node in joined_conditions(outer.parameters.subset))
 
 
 def only_in(column: Column, rows: Array) -> Column:

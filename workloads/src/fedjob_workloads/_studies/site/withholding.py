@@ -23,7 +23,6 @@ from fedjob_workloads._studies.site.model_columns import ModelColumns
 from fedjob_workloads._studies.site.outline import MOST_CODES
 from fedjob_workloads._studies.site.surveyed_rows import in_any
 from fedjob_workloads._studies.survival.disclosure import objections_to_times
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 from fedjob_workloads._tables.formula.functions import COMPARISONS, source_column, unwrapped
 from fedjob_workloads._tables.formula.terms import Term, distinct
 from fedjob_workloads._tables.formula.tree import Node
@@ -63,7 +62,7 @@ def _seeks_small_groups(frame: Frame) -> bool:
 def _on_grid(frame: Frame) -> Iterator[str]:
     """Yield the curves that go first if the steps of ``timeGrid`` have too few patients."""
     if frame.selection.parameters.time_grid and objections_to_times(frame):  # a model within sites needs no grid
-        yield withheld.CURVES if is_stratified_by_site(frame.selection.formula) else withheld.CURVES_BY_GROUP
+        yield withheld.CURVES if frame.selection.formula.is_stratified_by_site else withheld.CURVES_BY_GROUP
 
 
 def _withholding_models(name: str, table: Term, rows: Array, models: Mapping[str, ModelColumns]) -> list[str]:
@@ -143,9 +142,8 @@ def needed_columns(frame: Frame, plan: Collection[Frame]) -> set[str]:
     ``I(stage == "early")`` needs only its two sides, unless other such tests of the plan leave a rare stage over.
     """
     selection = frame.selection
-    treatment = selection.parameters.variable(selection.parameters.effect) if selection.parameters.effect else None
     event = selection.formula.outcome if selection.formula.time else None  # its levels can show competing events
-    needed = {key for node in distinct([treatment, event]) for key in node.columns}
+    needed = {key for node in distinct([selection.treatment, event]) for key in node.columns}
     for node in distinct([*selection.required, *selection.formula.variables]):
         if not _is_test(node) or _has_small_remainder(node.columns, frame, plan):
             needed |= node.columns

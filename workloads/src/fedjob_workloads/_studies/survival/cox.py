@@ -25,7 +25,6 @@ from fedjob_workloads._studies.rounds.view import FOLLOW_UP
 from fedjob_workloads._studies.survival.event_times import EVENT_TIMES, EventTimes
 from fedjob_workloads._studies.survival.follow_up import FollowUp
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS, AcrossSites, CoxLikelihood, WithinSites
-from fedjob_workloads._studies.survival.times import is_stratified_by_site
 
 MAX_OVERFLOWS: Final = 10
 """A fit ends after so many. One wild step is halved in fewer tries, so the maximum itself must be out of reach."""
@@ -47,7 +46,7 @@ class CoxModel(Model):
 
     @override
     def preparations(self) -> Mapping[str, Task]:
-        if is_stratified_by_site(self.view.formula):
+        if self.view.formula.is_stratified_by_site:
             return {FOLLOW_UP: FollowUp(self.view)}
         if not self.may_sum_by_time:
             raise AlgorithmError(NO_CONSENT)
@@ -74,7 +73,7 @@ class CoxModel(Model):
 
     def likelihood(self, design: Design, *, is_robust: bool = False) -> CoxLikelihood:
         """Return the partial likelihood of some columns; raise `AlgorithmError` if a round cannot hold its sums."""
-        if is_stratified_by_site(self.view.formula):
+        if self.view.formula.is_stratified_by_site:
             return self._within_sites(design)
         if self.weights and self.weights.obstacle_to_times:
             raise AlgorithmError(f"{self.weights.obstacle_to_times}, or {STRATIFY}")
@@ -99,7 +98,7 @@ class CoxModel(Model):
     def _within_sites(self, design: Design) -> CoxLikelihood:
         # This fit is compared with the main one to find confounding by site. If that uses the grid, this one must
         # too, or the effect of the rounding would look like confounding.
-        grid = None if is_stratified_by_site(self.view.formula) else self.view.parameters.time_grid
+        grid = None if self.view.formula.is_stratified_by_site else self.view.parameters.time_grid
         return WithinSites(design=design, weights=self.weights, outcome=self.view.outcome, grid=grid)
 
 

@@ -13,25 +13,13 @@ from typing import Any
 
 import numpy as np
 
-from fedjob_protocol._numerics.patients import (
-    count_patients,
-    patient_total,
-    patients_by_code,
-    patients_of,
-)
+from fedjob_protocol._numerics.patients import count_patients, patient_total, patients_by_code, patients_of
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.rules import ALLOW, NO_CONSENT, STRATIFY
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.survival.times import (
-    Times,
-    combinations,
-    exact_times,
-    is_stratified_by_site,
-    local_strata,
-    period_of,
-)
+from fedjob_workloads._studies.survival.times import Times, combinations, exact_times, local_strata, period_of
 from fedjob_workloads._tables.formula.terms import distinct
 from fedjob_workloads._tables.schemas import withheld
 
@@ -44,7 +32,7 @@ def objections(frame: Frame) -> list[str]:
         return []
     reasons = list(period_objections(frame, local_events(frame)))
     # Such a model needs no sums by time. If the site does not consent to them, the study merely has no curves.
-    if is_stratified_by_site(formula) and (grid is None or withheld.CURVES in frame.consent.withheld):
+    if formula.is_stratified_by_site and (grid is None or withheld.CURVES in frame.consent.withheld):
         return reasons
     return [*reasons, *objections_to_times(frame)]
 
@@ -117,7 +105,7 @@ def group_flags(frame: Frame, levels: tuple[str, ...]) -> Any:
 
 def _objections(frame: Frame, times: Times) -> Iterator[str]:
     grid = frame.selection.parameters.time_grid
-    is_stratified = is_stratified_by_site(frame.selection.formula)
+    is_stratified = frame.selection.formula.is_stratified_by_site
     if frame.consent.event_times:
         return
     if grid is None:
@@ -156,7 +144,7 @@ def _reveals_rows(frame: Frame, times: Times) -> bool:
     strata = local_strata(frame)
     is_summed = times.start < times.stop
     by = None if withheld.CURVES_BY_GROUP in frame.consent.withheld else frame.selection.by
-    inputs = distinct([*(node for term in formula.terms for node in term), *formula.offsets, by])
+    inputs = distinct([*formula.in_terms, *formula.offsets, by])
 
     def is_rare(*columns: Any) -> bool:
         return has_small_group(frame, strata, *columns, rows=is_summed)

@@ -24,7 +24,7 @@ from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, timeline_of
 from fedjob_workloads._studies.survival.sketch import LIMB_BITS, listed, sketch, sketch_shape
-from fedjob_workloads._studies.survival.times import Times, is_stratified_by_site, tolerance_at
+from fedjob_workloads._studies.survival.times import Times, tolerance_at
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
@@ -114,7 +114,7 @@ class EventTimes(Task):
         """The levels of each variable in ``strata()``."""
         formula = self.view.formula
         # With strata(.site), only the curves need the times, and they have no strata.
-        levels = {} if is_stratified_by_site(formula) else {node: self.view.levels(node) for node in formula.strata}
+        levels = {} if formula.is_stratified_by_site else {node: self.view.levels(node) for node in formula.strata}
         if math.prod(map(len, levels.values())) > self.max_strata:
             raise FormulaError(f"the strata have more than {self.max_strata} combinations of levels; use fewer")
         return levels

@@ -12,8 +12,6 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._tables.formula.terms import Formula
-from fedjob_workloads._tables.formula.tree import SITE
 
 NEARLY_TIED: Final = 2.0**-26
 """The relative distance up to which two times are tied, as in R's ``aeqSurv``."""
@@ -61,11 +59,6 @@ def tolerance_at(mean_time: float) -> float:
 def period_of(times: Floats, cuts: Sequence[float]) -> Any:
     """Return each time's period, from 0. As in R's ``survSplit``, a time at a cut belongs to the earlier one."""
     return np.searchsorted(np.multiply(cuts, 1 + _ROUNDING), times)
-
-
-def is_stratified_by_site(formula: Formula) -> bool:
-    """Return whether the model compares no rows of different sites."""
-    return any(node.is_constant(SITE) for node in formula.strata)
 
 
 def combinations(columns: Iterable[Any], rows: int) -> Any:

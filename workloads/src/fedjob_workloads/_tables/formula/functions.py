@@ -222,6 +222,16 @@ def unwrapped(node: Node) -> Node:
     return unwrapped(node.arguments[0]) if node.is_call(*WRAPPERS) else node
 
 
+def joined_conditions(subset: Node | None) -> list[Node]:
+    """Split a subset at each ``&``, also within parentheses."""
+    if subset is None:
+        return []
+    node = unwrapped(subset)
+    if node.is_call("&"):
+        return [condition for argument in node.arguments for condition in joined_conditions(argument)]
+    return [node]
+
+
 def as_variable(node: Node) -> Node:
     """Return an expression as a term of a formula has it: ``a + b`` becomes ``I(a + b)``, and ``log(a)`` stays."""
     node = unwrapped(node)

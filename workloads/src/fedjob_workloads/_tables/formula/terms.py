@@ -52,10 +52,19 @@ class Formula:
     """The variables that are in no term. R still leaves out the rows in which they are missing."""
 
     @cached_property
+    def in_terms(self) -> tuple[Node, ...]:
+        """The variables of the terms in their order, each once, and also ``.site``."""
+        return tuple(dict.fromkeys(variable for term in self.terms for variable in term))
+
+    @cached_property
     def variables(self) -> tuple[Node, ...]:
         """The expressions whose values the model needs, without ``.site`` and the cluster."""
-        inputs = (variable for term in self.terms for variable in term)
-        return distinct([self.outcome, self.start, self.time, *inputs, *self.offsets, *self.strata])
+        return distinct([self.outcome, self.start, self.time, *self.in_terms, *self.offsets, *self.strata])
+
+    @property
+    def is_stratified_by_site(self) -> bool:
+        """True for ``strata(.site)``, with which a model compares no rows of different sites."""
+        return any(node.is_constant(SITE) for node in self.strata)
 
     @property
     def has_site_intercepts(self) -> bool:
@@ -65,7 +74,7 @@ class Formula:
     @property
     def has_site_term(self) -> bool:
         """True if ``.site`` has coefficients, alone or in an interaction."""
-        return any(variable.is_constant(SITE) for term in self.terms for variable in term)
+        return any(variable.is_constant(SITE) for variable in self.in_terms)
 
     @property
     def adjusts_for_site(self) -> bool:

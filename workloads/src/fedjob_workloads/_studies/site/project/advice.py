@@ -46,7 +46,7 @@ def _other_rows(selection: Selection, variables: Variables, gaps: Gaps) -> Itera
     subset = selection.parameters.subset
     if subset and not only_drops_gaps(subset):
         yield "use no subset, an earlier one or a clearly different one"
-    in_terms = {key for term in selection.formula.terms for node in term for key in node.columns}
+    in_terms = {key for node in selection.formula.in_terms for key in node.columns}
     if inputs := [key for key in gaps.own if key in in_terms]:
         yield f"leave out {short_names(inputs)}"
         yield _keeping_gaps(inputs[-1], selection, variables)

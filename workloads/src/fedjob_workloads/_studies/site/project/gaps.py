@@ -9,7 +9,7 @@ from fedjob_workloads._studies.schemas.selection import Selection
 from fedjob_workloads._studies.site.project import parts
 from fedjob_workloads._studies.site.project.declared import Declared
 from fedjob_workloads._studies.site.sample import expressions
-from fedjob_workloads._tables.formula.functions import unwrapped
+from fedjob_workloads._tables.formula.functions import joined_conditions, unwrapped
 from fedjob_workloads._tables.formula.tree import Node, column
 from fedjob_workloads._tables.pooled.ledger import Ledger
 
@@ -47,10 +47,8 @@ def gaps_of(selection: Selection, declared: Declared, ledger: Ledger) -> Gaps:
 
 def only_drops_gaps(subset: Node) -> bool:
     """Return whether a subset is like ``!is.na(bmi) & !is.na(crp)``."""
-    subset = unwrapped(subset)
-    if subset.is_call("&"):
-        return all(map(only_drops_gaps, subset.arguments))
-    return subset.is_call("!") and unwrapped(subset.arguments[0]).is_call("is.na")
+    conditions = joined_conditions(subset)
+    return all(each.is_call("!") and unwrapped(each.arguments[0]).is_call("is.na") for each in conditions)
 
 
 def _merges_gaps(variable: Node) -> bool:

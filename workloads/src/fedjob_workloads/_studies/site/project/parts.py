@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from fedjob_protocol._tables.keys import value_key
 from fedjob_protocol._tables.summary import NO, YES
 from fedjob_workloads._tables.formula import functions, sites
-from fedjob_workloads._tables.formula.functions import operands, source_column, unwrapped
+from fedjob_workloads._tables.formula.functions import joined_conditions, operands, source_column, unwrapped
 from fedjob_workloads._tables.formula.parser import parse
 from fedjob_workloads._tables.formula.tree import Node, column
 from fedjob_workloads._tables.pooled.ledger import Column, Part
@@ -49,16 +49,13 @@ def meeting(subset: Node) -> Iterator[Column]:
 
     A choice of whole sites has no flag. Such a study is judged by site, and so holds for any of them.
     """
-    subset = unwrapped(subset)
-    if subset.is_call("&"):
-        for condition in subset.arguments:
-            yield from meeting(condition)
-    elif sites.names_sites(subset):
-        return
-    elif subset.is_call(*CONDITIONS):
-        yield from level_flags(subset, [YES])
-    else:  # as in R, a number is true unless it is 0
-        yield from level_flags(_negated(subset), [NO])
+    for condition in joined_conditions(subset):
+        if sites.names_sites(condition):
+            continue
+        if condition.is_call(*CONDITIONS):
+            yield from level_flags(condition, [YES])
+        else:  # as in R, a number is true unless it is 0
+            yield from level_flags(_negated(condition), [NO])
 
 
 def hidden_conditions(call: Node) -> list[Node]:
