@@ -16,8 +16,7 @@ from typing_extensions import override
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_workloads._studies.survival.causes import CENSORED, COMPETING, EVENT
 from fedjob_workloads._studies.survival.exits import Exits
-from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline
-from fedjob_workloads._studies.survival.spans import spans, untied
+from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, spans, untied
 from fedjob_workloads._studies.survival.times import Times
 
 

@@ -36,12 +36,8 @@ def interaction_test(
 
 
 def _wald_test(name: str, fitted: Fitted, contrasts: Floats) -> HypothesisTest | None:
-    covariance = contrasts @ fitted.covariance @ contrasts.T
-    spreads = np.linalg.eigvalsh(covariance)
-    is_singular = spreads[0] <= 1e-12 * spreads[-1]  # as with fewer clusters than contrasts
-    if is_singular or any(map(fitted.obstacle, contrasts)):
+    if any(map(fitted.obstacle, contrasts)):
         return None
-    values = contrasts @ fitted.coefficients
-    statistic = float(values @ np.linalg.solve(covariance, values))
+    covariance = contrasts @ fitted.covariance @ contrasts.T
     degrees = fitted.estimates.between_sites(np.nonzero(contrasts)[1]) or fitted.estimates.cluster_degrees
-    return wald_test(name, statistic, len(values), degrees)
+    return wald_test(name, contrasts @ fitted.coefficients, covariance, degrees, singular=1e-12)

@@ -11,6 +11,7 @@ With ``strata(.site)``, each site predicts with its `own_intercept`, and adds th
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -26,7 +27,7 @@ from fedjob_workloads._studies.effects.contrasts import Fitted, compared, not_co
 from fedjob_workloads._studies.effects.own_intercept import OwnIntercept, own_intercept
 from fedjob_workloads._studies.effects.treatment import Treatment
 from fedjob_workloads._studies.regression.weights import RowWeights
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, zeros_for
 from fedjob_workloads._tables.formula.tree import FormulaError
 
 MEANS: Final = "means"
@@ -70,13 +71,11 @@ class Means(Task):
 
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
-        try:
-            with np.errstate(over="ignore", invalid="ignore"):
-                sums = self._sums(frame)
-        except FormulaError:
-            return self._zeros() | {UNDEFINED: 1}
-        is_in_range = all((np.abs(total) < LARGEST).all() for total in sums.values())
-        return sums if is_in_range else self._zeros() | {UNDEFINED: 1}
+        with suppress(FormulaError), np.errstate(over="ignore", invalid="ignore"):
+            sums = self._sums(frame)
+            if all((np.abs(total) < LARGEST).all() for total in sums.values()):
+                return sums
+        return zeros_for(self.ask(memory)) | {UNDEFINED: 1}
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:
@@ -87,9 +86,6 @@ class Means(Task):
     @property
     def _has_own_intercepts(self) -> bool:
         return self.family is not None and self.treatment.view.formula.has_site_intercepts
-
-    def _zeros(self) -> dict[str, Any]:
-        return {name: np.zeros(total.shape) for name, total in self.ask(memory={}).items()}
 
     def _sums(self, frame: Frame) -> dict[str, Any]:
         if not self._has_own_intercepts:
@@ -114,7 +110,7 @@ class Means(Task):
     def _predicted(self, frame: Frame, family: str | None, intercept: float = 0.0) -> tuple[dict[str, Any], Floats]:
         """Return the sums at a fixed intercept, and the derivative of ``means`` by that intercept."""
         design = self.fitted.design
-        sums = self._zeros()
+        sums = zeros_for(self.ask(memory={}))
         by_intercept = np.zeros((len(sums["sizes"]), len(self.treatment.arms)))
         frames = [self.treatment.assigned(frame, arm) for arm in self.treatment.arms]
         weights = self.weights.population(frame) if self.weights else np.ones(len(frame))

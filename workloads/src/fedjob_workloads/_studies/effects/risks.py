@@ -21,13 +21,12 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.effects.contrasts import Fitted
 from fedjob_workloads._studies.effects.treatment import Treatment
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, prefixed, within
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, fits_into_upload, prefixed, within
 from fedjob_workloads._studies.survival.baseline_hazard import BaselineHazard, accumulated
 from fedjob_workloads._studies.survival.disclosure import shared_times
 from fedjob_workloads._studies.survival.efron import LARGEST_PREDICTOR, EventTerms
@@ -64,8 +63,7 @@ class Risks(Task):
     @property
     def obstacle(self) -> str | None:
         """The reason why the sums cannot be sent, if there is one."""
-        size = sum(np.prod(total.shape) for total in self.ask(memory={}).values())
-        if self._strata > MAX_STRATA or size > MAX_EXACT:
+        if self._strata > MAX_STRATA or not fits_into_upload(self):
             return "the model has too many strata, columns or event times for them; use fewer, or set timeGrid"
         rises = self.baseline.rises
         if rises.max() > _EXTREME or rises.min() < 1 / _EXTREME:
@@ -141,8 +139,7 @@ class Risks(Task):
 
     @cached_property
     def _strata(self) -> int:
-        view = self.treatment.view
-        return math.prod(len(view.levels(node)) for node in view.formula.strata)
+        return self.treatment.view.stratum_count
 
     def _by_stratum(self, by_slot: Floats) -> Floats:
         """Accumulate ``(…, slots)`` to ``(strata, …, times)``."""

@@ -22,7 +22,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.values import Values
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.rounds.view import View
 from fedjob_workloads._studies.schemas.effects import containing, follows_from
 from fedjob_workloads._tables.formula.functions import Levels, source_column
@@ -52,10 +52,6 @@ class Treatment(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         return {"moments": [[x.sum(), (x * x).sum()] for x in map(frame.numbers, self.numbers)]}
-
-    @override
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        return {**totals, DONE: 1}
 
     @property
     def is_ready(self) -> bool:

@@ -33,7 +33,7 @@ from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.rounds.model_run import MODEL_ERRORS, ModelRun, OpenTask
 from fedjob_workloads._studies.rounds.roll_call import ROLL_CALL
-from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed
+from fedjob_workloads._studies.rounds.task import Memory, as_arrays, prefixed, upload_size
 from fedjob_workloads._studies.rounds.view import CENSUS, View
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import MAIN, in_model
@@ -176,15 +176,15 @@ class Progress:
     def _round(self) -> list[tuple[str, OpenTask]]:
         """The tasks of this round, with their models. Those that an upload has no room for wait for a later one."""
         tasks = []
-        upload_size = 0
+        filled = 0
         due = list(self._open_tasks())
         if _RECOUNT in self._notes or not due:
             due = [(model, run.census_task()) for model, (run, _) in self._outdated.items()] + due
         for model, task in due:
-            size = task.size
-            is_first = upload_size == 0  # it never waits, or the study could not advance
-            if is_first or upload_size + size <= MAX_EXACT:
-                upload_size += size
+            size = upload_size(task.sums)
+            is_first = filled == 0  # it never waits, or the study could not advance
+            if is_first or filled + size <= MAX_EXACT:
+                filled += size
                 tasks.append((model, task))
         return tasks
 

@@ -106,7 +106,7 @@ def _baseline_fields(view: View, fit: Memory) -> dict[str, Any]:
     centre = round(hazard.centre)  # its exact value would give the columns' means, and so counts that Table 1 hides
     hazard = hazard._replace(rises=hazard.rises * math.exp(centre - hazard.centre), centre=centre)
     by_stratum = []
-    for stratum in range(_stratum_count(view)):
+    for stratum in range(view.stratum_count):
         has_events = stratum in hazard.timeline.strata
         by_stratum.append(hazard.cumulative(times, stratum).tolist() if has_events else [None] * len(times))
     by_time = zip(times.tolist(), *by_stratum, strict=True)
@@ -123,9 +123,5 @@ def _obstacles_to_risks(view: View) -> Iterator[str]:
         yield _OWN_BASELINES
     if not study.times:
         yield "the baseline hazard is kept only at the study's times; state these in times, and fit it again"
-    if _stratum_count(view) * len(study.times) > MAX_HAZARDS:
+    if view.stratum_count * len(study.times) > MAX_HAZARDS:
         yield f"its strata and times have more than {MAX_HAZARDS} combinations; use fewer"
-
-
-def _stratum_count(view: View) -> int:
-    return math.prod(len(view.levels(node)) for node in view.formula.strata)

@@ -12,13 +12,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import numpy as np
 from typing_extensions import override
 
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.rounds.task import Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task, zeros_for
 from fedjob_workloads._studies.rounds.view import CENSUS, DESIGN, View
 
 
@@ -59,7 +58,7 @@ class AtSomeSites(Task):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         if frame.client in self.clients:
             return self.task.contribute(memory, frame)
-        return {name: np.zeros(channel.shape) for name, channel in self.ask(memory).items()}
+        return zeros_for(self.ask(memory))
 
     @override
     def update(self, memory: Memory, totals: Memory) -> Memory:

@@ -21,7 +21,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Column, Design, Factor
 from fedjob_workloads._studies.propensity.weights import PropensityWeights
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.schemas.propensity import CovariateBalance
 from fedjob_workloads._tables.formula.functions import operands
 
@@ -63,10 +63,6 @@ class Balance(Task):
         for rows, x in self._design.blocks(frame):
             moments += np.stack([arms[:, rows] @ x, arms[:, rows] @ (x * x), weighted[:, rows] @ x])
         return {"sizes": np.stack([arms, weighted, weighted**2]).sum(axis=2), "moments": moments}
-
-    @override
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        return {**totals, DONE: 1}
 
     def covariates(self, memory: Memory) -> Iterator[CovariateBalance]:
         """Yield the comparison of each column, once the task is done."""

@@ -23,7 +23,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.regression.weights import RowWeights
 from fedjob_workloads._studies.rounds.task import DONE, Memory
-from fedjob_workloads._studies.survival.disclosure import shared_times
+from fedjob_workloads._studies.survival.disclosure import curve_groups, shared_times
 from fedjob_workloads._studies.survival.life_table import LifeTable
 
 _EVENTS: Final = "weighted-events"
@@ -83,7 +83,7 @@ class WeightedLifeTable(LifeTable):
     def _exits(self, frame: Frame) -> Iterator[_Exits]:
         weights = self.weights.by_time(frame)
         times = shared_times(frame, self.view.outcome)
-        groups = self.groups(frame)
+        groups = curve_groups(frame, self.levels)
         slots = np.searchsorted(self.times - self.timeline.tolerance, times.stop, "right") - 1
         clusters = np.arange(len(frame)) if frame.clusters is None else frame.clusters
         order = np.lexsort((slots, clusters))

@@ -69,8 +69,6 @@ class PropensityWeights(RowWeights):
 
     def tasks(self) -> Mapping[str, Task]:
         """Return the next task before the weights are ready; raise `AlgorithmError` if there can be none."""
-        if self.is_ready:
-            return {}
         if not self.view.is_done(TREATMENT):
             return self.treatment.tasks()
         self.treatment.check()

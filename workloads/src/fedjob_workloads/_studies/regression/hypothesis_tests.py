@@ -6,6 +6,9 @@ The aggregator calls these for the tests of a formula's terms, of survival curve
 
 from typing import Literal
 
+import numpy as np
+
+from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.distributions import chi_squared_tail, f_tail
 from fedjob_protocol._tables.fit import HypothesisTest
 
@@ -33,8 +36,18 @@ def chi_squared_test(
     return HypothesisTest(name=name, method=method, statistic=statistic, degrees_of_freedom=degrees, p=p)
 
 
-def wald_test(name: str, statistic: float, degrees: int, cluster_degrees: int | None) -> HypothesisTest:
-    """Return Wald's test: by chi-squared, or by F if its covariance comes from a few clusters."""
+def wald_test(
+    name: str, values: Floats, covariance: Floats, cluster_degrees: int | None, singular: float = 1e-10
+) -> HypothesisTest | None:
+    """Test that some estimates are all 0: by chi-squared, or by F if their covariance comes from a few clusters.
+
+    There is no test if the smallest eigenvalue of the covariance is at most the share ``singular`` of the largest. It
+    then has no inverse, as with fewer clusters than estimates.
+    """
+    eigenvalues = np.linalg.eigvalsh(covariance)
+    if eigenvalues[0] <= singular * eigenvalues[-1]:
+        return None
+    statistic = float(values @ np.linalg.solve(covariance, values))
     if cluster_degrees:
-        return f_test(name, statistic / degrees, degrees, cluster_degrees)
-    return chi_squared_test(name, "Wald", statistic, degrees)
+        return f_test(name, statistic / len(values), len(values), cluster_degrees)
+    return chi_squared_test(name, "Wald", statistic, len(values))

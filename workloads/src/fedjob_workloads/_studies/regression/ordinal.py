@@ -31,7 +31,7 @@ from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likelihood, NewtonFit
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task, zeros_for
 from fedjob_workloads._tables.formula.tree import FormulaError
 from fedjob_workloads._tables.newton.steps import Derivatives
 
@@ -201,7 +201,7 @@ class _OrdinalWithinSites(OrdinalLikelihood):
         are_all_lowest = levels.max() == 0
         are_all_highest = levels.min() == len(self._counts) - 1
         if are_all_lowest or are_all_highest:  # the site's first threshold is infinite, so it adds nothing
-            return {name: np.zeros(channel.shape) for name, channel in self.ask(parameters, interim).items()}
+            return zeros_for(self.ask(parameters, interim))
         first = self._first_threshold
         threshold_values = np.cumsum(parameters[first:])
         log_odds = threshold_values.take(thresholds, mode="clip") - self.design.predictors(frame, parameters[:first])
@@ -241,7 +241,3 @@ class _TotalOffset(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         return {"total": self.design.offset(frame).sum()}
-
-    @override
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        return {**totals, DONE: 1}

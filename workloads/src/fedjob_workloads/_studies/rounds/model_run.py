@@ -3,7 +3,6 @@
 A model knows nothing of the others in its plan.
 """
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -17,7 +16,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.rounds.census import Census
 from fedjob_workloads._studies.rounds.gate import Gate
-from fedjob_workloads._studies.rounds.task import Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task, zeros_for
 from fedjob_workloads._studies.rounds.view import CENSUS, Section, View
 from fedjob_workloads._studies.schemas.plan import MAIN
 from fedjob_workloads._studies.schemas.result import StudyResult
@@ -35,11 +34,6 @@ class OpenTask(NamedTuple):
     memory: Memory
     sums: Mapping[str, StudySum]
 
-    @property
-    def size(self) -> int:
-        """The number of values that a site sends for it."""
-        return sum(math.prod(np.atleast_1d(channel.shape).tolist()) for channel in self.sums.values())
-
     def contribute(self, model: str, frame: Frame, gate: Gate) -> Memory:
         """Return a site's part of each sum, if its gate lets them pass."""
         sums = self.sums if model == MAIN else sent.further_model.added_to(self.sums)
@@ -47,7 +41,7 @@ class OpenTask(NamedTuple):
         if isinstance(self.task, Census):
             return self.task.contribute(frame)
         if not len(frame):
-            return {name: np.zeros(channel.shape) for name, channel in self.sums.items()}
+            return zeros_for(self.sums)
         return self.task.contribute(self.memory, frame) if has_consent else self.task.declined(frame)
 
     def update(self, totals: Memory, weights: Mapping[int, int]) -> Memory:

@@ -5,12 +5,14 @@ calls `Task.update` with the totals. Only the task's memory lasts from one round
 ask for a sum and a count, and return ``{"mean": total / count, DONE: 1}`` after one round.
 """
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 
 import numpy as np
 
+from fedjob_protocol._steps.layout import MAX_EXACT
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 
@@ -35,9 +37,24 @@ class Task(ABC):
         """Return the answer of a site without the consent, if the kind of the sums lets the study go on then."""
         raise NotImplementedError
 
-    @abstractmethod
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        """Return the whole next memory, or raise `AlgorithmError`."""
+    def update(self, memory: Memory, totals: Memory) -> Memory:  # noqa: ARG002 - for tasks with several rounds
+        """Return the whole next memory, or raise `AlgorithmError`. By default, the task keeps the totals and ends."""
+        return {**totals, DONE: 1}
+
+
+def upload_size(sums: Mapping[str, StudySum]) -> int:
+    """Return the number of values that a site sends for some sums."""
+    return sum(math.prod(np.atleast_1d(each.shape).tolist()) for each in sums.values())
+
+
+def fits_into_upload(task: Task) -> bool:
+    """Return whether one upload can hold a task's first sums. Those by time grow with the number of different times."""
+    return upload_size(task.ask(memory={})) <= MAX_EXACT
+
+
+def zeros_for(sums: Mapping[str, StudySum]) -> dict[str, Any]:
+    """Return the part of a site that adds nothing to some sums."""
+    return {name: np.zeros(each.shape) for name, each in sums.items()}
 
 
 def as_arrays(memory: Memory) -> dict[str, Any]:

@@ -5,6 +5,7 @@ The state consists of memories: one from the census, and one for each later task
 message.
 """
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -111,6 +112,11 @@ class View:
         """Return the levels of the factors among some variables, by their keys. ``.site`` is a factor."""
         keys = self.factors | {SITE}
         return {variable.key: self.levels(variable) for variable in variables if variable.key in keys}
+
+    @property
+    def stratum_count(self) -> int:
+        """The number of combinations of the levels in ``strata()``."""
+        return math.prod(len(self.levels(node)) for node in self.formula.strata)
 
     @cached_property
     def outcome(self) -> Outcome:

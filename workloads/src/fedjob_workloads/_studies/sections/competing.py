@@ -19,7 +19,7 @@ from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.outcome import Outcome
 from fedjob_workloads._studies.regression.fit import Estimator
-from fedjob_workloads._studies.rounds.task import Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task, fits_into_upload
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.schemas.survival import (
     Cause,
@@ -36,7 +36,6 @@ from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.exits import EXITS, TOO_MANY_EXITS, Exits, ExitTimes
 from fedjob_workloads._studies.survival.kaplan_meier import plain_time
 from fedjob_workloads._studies.survival.other_events import with_other_events
-from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._tables.schemas.estimates import Effect
 

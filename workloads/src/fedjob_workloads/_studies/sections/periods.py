@@ -14,14 +14,13 @@ from typing_extensions import override
 from fedjob_protocol._tables.fit import MAX_PARAMETERS, HypothesisTest
 from fedjob_workloads._studies.regression.fit import NOT_CONVERGED, Estimates
 from fedjob_workloads._studies.regression.hypothesis_tests import chi_squared_test, wald_test
-from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.task import Task, fits_into_upload
 from fedjob_workloads._studies.rounds.view import Section
 from fedjob_workloads._studies.schemas.survival import HazardEffect, PeriodModel
 from fedjob_workloads._studies.schemas.survival_rules import varying_term
 from fedjob_workloads._studies.sections.regression import RegressionSection
 from fedjob_workloads._studies.survival.cox import CoxFit, CoxModel
 from fedjob_workloads._studies.survival.periods import PeriodLikelihood
-from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._tables.formula.terms import Term, label
 from fedjob_workloads._tables.newton.reasons import SEPARATED
 from fedjob_workloads._tables.schemas.estimates import Effect
@@ -104,8 +103,4 @@ class PeriodsSection(Section):
         contrasts = unit[later] - unit[later - 1]
         differences = contrasts @ estimates.values
         covariance = contrasts @ estimates.covariance @ contrasts.T
-        variances = np.linalg.eigvalsh(covariance)
-        if variances[0] <= 1e-10 * variances[-1]:  # as with fewer clusters than differences
-            return None
-        statistic = float(differences @ np.linalg.solve(covariance, differences))
-        return wald_test(label(self._term), statistic, len(differences), estimates.cluster_degrees)
+        return wald_test(label(self._term), differences, covariance, estimates.cluster_degrees)

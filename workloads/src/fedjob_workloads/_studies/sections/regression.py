@@ -308,8 +308,4 @@ class RegressionSection(Section):
         errors = np.sqrt(np.diagonal(covariance))
         correlation = covariance / np.outer(errors, errors)
         z_values = main.values[positions] / errors
-        smallest_eigenvalue = np.linalg.eigvalsh(correlation)[0]
-        if smallest_eigenvalue < 1e-10:  # the matrix has no inverse, as with fewer clusters than columns
-            return None
-        statistic = float(z_values @ np.linalg.solve(correlation, z_values))
-        return wald_test(label(term), statistic, len(z_values), main.between_sites(positions) or main.cluster_degrees)
+        return wald_test(label(term), z_values, correlation, main.between_sites(positions) or main.cluster_degrees)

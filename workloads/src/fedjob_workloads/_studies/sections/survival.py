@@ -22,7 +22,7 @@ from fedjob_workloads._studies.consent.rules import ALLOW, STRATIFY, USE_GRID
 from fedjob_workloads._studies.propensity.curves import WeightedLifeTable
 from fedjob_workloads._studies.propensity.weights import weights_of
 from fedjob_workloads._studies.regression.fit import has_converged
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import DONE, Memory, Task, fits_into_upload
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.schemas.result import Survival, SurvivalCurve
 from fedjob_workloads._studies.schemas.survival_rules import varying_term
@@ -35,7 +35,6 @@ from fedjob_workloads._studies.survival.kaplan_meier import log_rank, plain_time
 from fedjob_workloads._studies.survival.life_table import LifeTable
 from fedjob_workloads._studies.survival.likelihood import OVERFLOWS
 from fedjob_workloads._studies.survival.proportionality import Proportionality
-from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK
 from fedjob_workloads._tables.formula.functions import Levels
 from fedjob_workloads._tables.formula.terms import label

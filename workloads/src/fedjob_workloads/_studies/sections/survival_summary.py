@@ -13,7 +13,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._tables.fit import HypothesisTest
-from fedjob_workloads._studies.rounds.task import Task
+from fedjob_workloads._studies.rounds.task import Task, fits_into_upload
 from fedjob_workloads._studies.rounds.view import FOLLOW_UP, Section
 from fedjob_workloads._studies.schemas.survival import MedianFollowUp, ProbabilityAt, SurvivalSummary
 from fedjob_workloads._studies.sections.survival import LIFE_TABLE, SurvivalSection
@@ -21,7 +21,6 @@ from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.exits import EXITS, ExitTimes
 from fedjob_workloads._studies.survival.kaplan_meier import excess_test, survival_at_events
 from fedjob_workloads._studies.survival.median_follow_up import bounded_follow_up, exact_follow_up
-from fedjob_workloads._studies.survival.room import fits_into_upload
 from fedjob_workloads._studies.survival.stated_times import AT_STATED_TIMES, StatedTimes, StepCurve
 from fedjob_workloads._studies.survival.stratified_log_rank import STRATIFIED_LOG_RANK, StratifiedLogRank
 

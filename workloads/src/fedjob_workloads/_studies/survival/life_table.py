@@ -63,7 +63,7 @@ class LifeTable(Task):
     @override
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         times = shared_times(frame, self.view.outcome)
-        groups = self.groups(frame)
+        groups = curve_groups(frame, self.levels)
         exact = exact_times(frame, times.has_event)
         lengths = exact.stop - np.maximum(exact.start, 0)  # a row without a start has minus infinity
         by_group = []
@@ -83,10 +83,6 @@ class LifeTable(Task):
         is_needed = is_followed[axis] | (ticks <= last_event)
         count = np.flatnonzero(is_needed)[-1] + 1
         return {**totals, DONE: 1, "ticks": ticks[:count], "at-ticks": totals["at-ticks"][:, axis, :count]}
-
-    def groups(self, frame: Frame) -> Any:
-        """Return the position of each row's group, or raise `DisclosureError`."""
-        return curve_groups(frame, self.levels)
 
     def _counts(self, times: Times) -> dict[str, Any]:
         starts = np.sort(times.start)

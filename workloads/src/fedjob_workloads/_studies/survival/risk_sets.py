@@ -63,6 +63,11 @@ def timeline_of(strata: Any, times: Floats, events: Any, tolerance: float) -> Ti
     )
 
 
+def untied(timeline: Timeline) -> Timeline:
+    """Return a timeline with the same slots, and a single event in each."""
+    return Timeline(timeline.strata, timeline.times, np.ones_like(timeline.events), timeline.tolerance)
+
+
 class _Runs(NamedTuple):
     """The runs of some rows, all with the same width of blocks and the same direction."""
 
@@ -131,6 +136,15 @@ class RiskSets:
             # Summing against the direction brings the total of each run to the cell at which it begins.
             sums[runs.rows] += runs.accumulated(padded[runs.cells], -runs.direction)[runs.positions]
         return sums
+
+
+def spans(timeline: Timeline, strata: Any, *, after: Any = -np.inf, until: Any = np.inf) -> RiskSets:
+    """Return the slots of each row's stratum that lie after one time, up to and including another.
+
+    Such a *span* is a row's follow-up, or all the time after it. Sums over spans have one entry for each slot.
+    """
+    start, stop, _ = np.broadcast_arrays(after, until, strata)
+    return RiskSets(untied(timeline), strata, Times(start, stop, has_event=np.zeros(len(strata), dtype=bool)))
 
 
 def _bit_lengths(integers: Any) -> Any:

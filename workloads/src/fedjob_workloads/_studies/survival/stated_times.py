@@ -16,7 +16,7 @@ from fedjob_protocol._numerics.distributions import critical_value
 from fedjob_workloads._studies.consent import sent
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
-from fedjob_workloads._studies.rounds.task import DONE, Memory, Task
+from fedjob_workloads._studies.rounds.task import Memory, Task
 from fedjob_workloads._studies.schemas.survival import ProbabilityAt
 from fedjob_workloads._studies.survival.disclosure import group_flags, shared_times
 from fedjob_workloads._studies.survival.kaplan_meier import rounded
@@ -67,10 +67,6 @@ class StatedTimes(Task):
         edges = np.subtract(view.parameters.times, self.table.timeline.tolerance)
         at_risk = [groups[:, (times.start < edge) & (edge <= times.stop)].sum(axis=1) for edge in edges]
         return {"at-risk": np.transpose(at_risk)}
-
-    @override
-    def update(self, memory: Memory, totals: Memory) -> Memory:
-        return {**totals, DONE: 1}
 
     def read(self, curve: StepCurve, group: int) -> Iterator[ProbabilityAt]:
         """Yield the values of a group's curve, once the task is done."""

@@ -23,8 +23,7 @@ from fedjob_workloads._studies.survival.disclosure import group_flags, shared_ti
 from fedjob_workloads._studies.survival.event_times import EventTimes
 from fedjob_workloads._studies.survival.exits import local_exits
 from fedjob_workloads._studies.survival.kaplan_meier import log_rank_sums
-from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline
-from fedjob_workloads._studies.survival.spans import untied
+from fedjob_workloads._studies.survival.risk_sets import RiskSets, Timeline, untied
 from fedjob_workloads._studies.survival.times import Times, exact_times, local_strata
 from fedjob_workloads._tables.formula.functions import Levels
 
