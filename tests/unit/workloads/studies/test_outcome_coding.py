@@ -7,7 +7,7 @@ import pytest
 import statsmodels.formula.api as smf
 
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.plan.warnings import all_warnings
+from fedjob_workloads._studies.schemas.result import all_warnings
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.test_regression import assert_equal
 from tests.unit.workloads.studies.trials import effects, studied, trial

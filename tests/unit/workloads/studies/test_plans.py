@@ -11,8 +11,8 @@ from fedjob_client.errors import ColumnError, DataError
 from fedjob_protocol.algorithms import AlgorithmError, DisclosureError
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.plan import results
-from fedjob_workloads._studies.plan.warnings import all_warnings
 from fedjob_workloads._studies.rounds.standardisation import Standardisation
+from fedjob_workloads._studies.schemas.result import all_warnings
 from fedjob_workloads._tables.api.arguments import split_parameters
 from tests.contract.subjects import SUBJECTS
 from tests.support.cohorts import cohorts

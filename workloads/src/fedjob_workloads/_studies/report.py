@@ -12,7 +12,10 @@ from fedjob_operator._report.csv_lines import Line
 from fedjob_operator._report.document import Report
 from fedjob_operator._report.drawing import Figure
 from fedjob_operator._report.job_results import JobResults
+from fedjob_operator._report.templating import templates
 from fedjob_operator._report.workload import CsvSection, Page, RecordsAttribute
+from fedjob_workloads._studies.paper.by_time import statistic_text
+from fedjob_workloads._studies.paper.chapters import chapters
 from fedjob_workloads._studies.paper.document import Paper
 from fedjob_workloads._studies.paper.figures import study_figures
 from fedjob_workloads._studies.paper.passages import python_records, record_lists
@@ -20,7 +23,6 @@ from fedjob_workloads._studies.paper.plan import with_result
 from fedjob_workloads._studies.paper.printing import printed_lines
 from fedjob_workloads._studies.paper.spreadsheet import study_lines
 from fedjob_workloads._studies.paper.topic import RecordList
-from fedjob_workloads._studies.paper.webpage import study_page
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.result import study_result_in
 from fedjob_workloads._tables.report import TableReport
@@ -44,7 +46,15 @@ class StudyReport(TableReport):
 
     @override
     def page(self, report: Report) -> Page:
-        return study_page(Paper.of(report))
+        """Return the template that lists the sections, with a plan's further models and the functions that it calls."""
+        paper = Paper.of(report)
+        values = {
+            "report": paper,
+            "chapters": list(chapters(paper)),
+            "without_prefix": _without_prefix,
+            "statistic": statistic_text,
+        }
+        return Page(templates(f"{__package__}.paper").get_template("study.html"), values)
 
     @override
     def figures(self, report: Report) -> Iterator[Figure]:
@@ -65,6 +75,11 @@ class StudyReport(TableReport):
     @override
     def attributes(self) -> Mapping[str, RecordsAttribute]:
         return {name: _attribute(listed) for name, listed in record_lists().items()}
+
+
+def _without_prefix(figures: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """Return the figures of one further model, by their names in its own report."""
+    return {name.removeprefix(prefix): svg for name, svg in figures.items() if name.startswith(prefix)}
 
 
 def _attribute(listed: RecordList) -> RecordsAttribute:

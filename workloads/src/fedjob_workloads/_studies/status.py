@@ -19,8 +19,7 @@ from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol._records.site_names import with_site_names
 from fedjob_protocol.aggregator_api import FailedClient, RoundRecord
 from fedjob_protocol.wire import MAX_MESSAGE
-from fedjob_workloads._studies.plan.warnings import all_warnings
-from fedjob_workloads._studies.schemas.result import study_result_in
+from fedjob_workloads._studies.schemas.result import all_warnings, study_result_in
 from fedjob_workloads._tables.survey.warnings import SOME_SITE
 
 STUDY_WARNING: Final = "Study"

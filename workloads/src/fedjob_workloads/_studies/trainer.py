@@ -28,7 +28,7 @@ from fedjob_workloads._studies.inputs.outcomes import OutcomeComparison
 from fedjob_workloads._studies.inputs.statistics import InputSurvey
 from fedjob_workloads._studies.plan.progress import Progress
 from fedjob_workloads._studies.plan.results import study_result
-from fedjob_workloads._studies.plan.warnings import all_warnings
+from fedjob_workloads._studies.schemas.result import all_warnings
 from fedjob_workloads._studies.sections.flow import FlowSection
 from fedjob_workloads._studies.site import description, side_by_side
 from fedjob_workloads._studies.site.guard import StudyGuard

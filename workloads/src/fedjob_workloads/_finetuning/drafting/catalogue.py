@@ -4,7 +4,7 @@ This serves ``fedjob init --federation --base`` and `Federation.job`. No example
 follow from the sites' offers. An offer also lists the bases that its site allows, which is checked before any download.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -18,12 +18,11 @@ from fedjob._observer import option
 from fedjob_operator._api.resolve import client_privacy
 from fedjob_operator._validation.parameters import builtin_problems
 from fedjob_protocol._codes.errors import shortened
-from fedjob_protocol._federation.bases import split_base
+from fedjob_protocol._federation.bases import matching_base, split_base
 from fedjob_protocol._federation.catalogue import OfferedColumn, OfferedDataSet, SiteOffer
 from fedjob_protocol._federation.offered_values import all_values
 from fedjob_protocol._registry.model_traits import model_traits
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
-from fedjob_workloads._finetuning.catalogue_checks import base_refusals
 from fedjob_workloads._finetuning.drafting.pinning import chosen_model, pinned_spec
 from fedjob_workloads._tables.drafting.document import new_document
 from fedjob_workloads._tables.drafting.request import OfferedExamplesRequest
@@ -81,10 +80,7 @@ def _pin_allowed_base(
     """Pin a base that the sites allow, by default at their revision; return the spec's fields for it, and notes."""
     reference, _, folder = request.base.partition("=")  # NAME[@REVISION][=FOLDER]
     name, revision = split_base(reference)
-    refusals = [
-        (site, refusal) for site, offer in offers.items() for refusal in base_refusals(offer, name, revision=None)
-    ]
-    if refusals:
+    if refusals := list(_base_refusals(name, offers)):
         hint = f"; for a folder, write {option('--base')} NAME=FOLDER" if Path(reference).is_dir() else ""
         raise UsageError("\n".join(line + hint for line in finding_lines(refusals)))
     revision = revision or _listed_revision(name, offers)
@@ -105,6 +101,14 @@ def _pin_allowed_base(
         _, *other_notes = notes
         notes = [pin_note, *other_notes]
     return spec, notes
+
+
+def _base_refusals(name: str, offers: Mapping[str, SiteOffer]) -> Iterator[tuple[str, str]]:
+    """Yield each site that would load no revision of a base, with the reason."""
+    for site, offer in offers.items():
+        if matching_base(offer.bases or (), name, None) is None:
+            allowed = f"only {shortened(offer.bases, 8)}" if offer.bases else "nor any other"
+            yield site, f"the base {name} is not allowed, {allowed}; ask the site to add it to bases in its policy"
 
 
 def _listed_revision(name: str, offers: Mapping[str, SiteOffer]) -> str | None:

@@ -20,15 +20,15 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._federation.offered_values import all_values, spellings
 from fedjob_protocol._federation.requested_analysis import MAX_ROUNDS
 from fedjob_protocol._federation.units import OUTCOME, listed_keys, offered_columns, used_columns
-from fedjob_protocol._tables.keys import in_order, name_key
+from fedjob_protocol._tables.keys import name_key
 from fedjob_workloads._studies.consent.rules import withholds_curves
 from fedjob_workloads._studies.design.outcome import PlanOutcome, outcome_of
-from fedjob_workloads._studies.drafting.declarations import factor_keys, surveyed_keys
+from fedjob_workloads._studies.drafting.declarations import needed_declarations
 from fedjob_workloads._studies.drafting.document import formula_document
 from fedjob_workloads._studies.drafting.groups import with_named_groups
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
 from fedjob_workloads._studies.schemas.plan import in_model
-from fedjob_workloads._tables.catalogue.offered_values import is_textual, is_usable, name_of
+from fedjob_workloads._tables.catalogue.offered_values import is_textual
 from fedjob_workloads._tables.drafting.federation.table_draft import (
     declare_columns,
     finished_draft,
@@ -111,17 +111,10 @@ def _declarations(study: StudyParameters, comparison: CatalogueComparison) -> It
     columns = comparison.columns
     columns_of_dot = used_columns(config, columns) - listed_keys(config, *OUTCOME)  # as in y ~ .
     selections = study.selections(columns_of_dot).values()
-    factors = factor_keys(selections, config, columns)
-    for key in in_order(surveyed_keys(selections) & columns.keys()):
-        column = columns[key]
-        if not is_usable(column):
-            continue
-        if key not in factors:
-            yield {"name": name_of(column)}
-        elif values := all_values(column):
-            yield {"name": name_of(column), "categories": values}
-        else:
-            raise unknown_values_error(name_of(column))
+    for entry in needed_declarations(selections, config, columns).values():
+        if entry.get("categories") == []:
+            raise unknown_values_error(entry["name"])
+        yield entry
 
 
 def _curve_warnings(study: StudyParameters, comparison: CatalogueComparison) -> list[str]:

@@ -11,7 +11,7 @@ from typing import Any
 
 from fedjob_protocol._federation.offered_values import all_values
 from fedjob_protocol._federation.units import Columns, listed_keys
-from fedjob_protocol._tables.keys import name_key
+from fedjob_protocol._tables.keys import in_order, name_key
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._studies.design.factors import factor_columns
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
@@ -20,37 +20,40 @@ from fedjob_workloads._tables.catalogue.column_checks import declared_categories
 from fedjob_workloads._tables.catalogue.offered_values import is_textual, is_usable, name_of
 
 
-def surveyed_keys(selections: Collection[Selection]) -> set[str]:
-    """Return the keys of the columns that the variables of any model read."""
-    return {key for selection in selections for key in selection.surveyed}
-
-
-def factor_keys(selections: Collection[Selection], config: ClientConfig, columns: Columns) -> set[str]:
-    """Return the keys of the factors: the columns with words, and those that the job makes categorical."""
-    keys = {key for key in surveyed_keys(selections) & columns.keys() if is_textual(columns[key])}
-    keys |= listed_keys(config, "categorical")
-    for selection in selections:
-        keys |= selection.categorical | (factor_columns(selection) - selection.plain)
-    reference_levels = config.data.parameters.get("reference")
-    if isinstance(reference_levels, dict):
-        keys |= {name_key(name) for name in reference_levels}
-    return keys
+def needed_declarations(
+    selections: Collection[Selection], config: ClientConfig, columns: Columns
+) -> dict[str, dict[str, Any]]:
+    """Return the entry of each column that some models use, by its key. A factor may have no known ``categories``."""
+    surveyed = {key for selection in selections for key in selection.surveyed}
+    factors = _stated_factors(selections, config)
+    entries: dict[str, dict[str, Any]] = {}
+    for key in in_order(surveyed & columns.keys()):
+        column = columns[key]
+        if not is_usable(column):
+            continue
+        entries[key] = {"name": name_of(column)}
+        if key in factors or is_textual(column):
+            entries[key]["categories"] = all_values(column)
+    return entries
 
 
 def missing_declarations(study: StudyParameters, config: ClientConfig, columns: Columns) -> Iterator[str]:
     """Yield the entries that a job's ``privacy.columns`` lacks, as they would be written there."""
     declared = declared_categories(config)
     selections = study.selections(declared).values()  # the dot of y ~ . stands for the declared columns
-    factors = factor_keys(selections, config, columns)
-    for key in sorted(surveyed_keys(selections) & columns.keys()):
-        column = columns[key]
-        if not is_usable(column):
-            continue
-        entry: dict[str, Any] = {"name": name_of(column)}
-        if key in factors:
-            entry["categories"] = all_values(column) or ["…"]  # for the user to fill in
-            is_declared = bool(declared.get(key))
-        else:
-            is_declared = key in declared
-        if not is_declared:
+    for key, entry in sorted(needed_declarations(selections, config, columns).items()):
+        if entry.get("categories") == []:
+            entry["categories"] = ["…"]  # for the user to fill in
+        if key not in declared or ("categories" in entry and not declared[key]):
             yield json.dumps(entry, ensure_ascii=False)
+
+
+def _stated_factors(selections: Collection[Selection], config: ClientConfig) -> set[str]:
+    """Return the keys of the columns that the job makes categorical."""
+    keys = set(listed_keys(config, "categorical"))
+    for selection in selections:
+        keys |= selection.categorical | (factor_columns(selection) - selection.plain)
+    reference_levels = config.data.parameters.get("reference")
+    if isinstance(reference_levels, dict):
+        keys |= {name_key(name) for name in reference_levels}
+    return keys

@@ -14,6 +14,7 @@ from statistics import median
 from typing import Final
 
 from fedjob_protocol._numerics.sums import added
+from fedjob_workloads._studies.inputs.outcome_rules import binomial_deviance
 from fedjob_workloads._studies.inputs.totals import (
     PooledInput,
     PooledOutline,
@@ -181,13 +182,9 @@ def _keeps_other_share(here: KeptRows, elsewhere: KeptRows) -> bool:
     has_small_odds_ratio = high * (1 - low) < SHARE_ODDS_RATIO * low * (1 - high)
     if high - low < SHARE_DIFFERENCE or has_small_odds_ratio:
         return False
-    together = KeptRows(here.kept + elsewhere.kept, here.offered + elsewhere.offered)
-    g_statistic = 2 * (_log_likelihood(here) + _log_likelihood(elsewhere) - _log_likelihood(together))
+    share = (here.kept + elsewhere.kept) / (here.offered + elsewhere.offered)
+    g_statistic = binomial_deviance(*here, share) + binomial_deviance(*elsewhere, share)
     return g_statistic > BEYOND_CHANCE**2
-
-
-def _log_likelihood(rows: KeptRows) -> float:
-    return sum(count * math.log(count / rows.offered) for count in (rows.kept, rows.offered - rows.kept) if count)
 
 
 def _as_sample(quartiles: Quartiles) -> Sample:

@@ -80,7 +80,9 @@ def _has_more(high: Tally, low: Tally) -> bool:
     if high.having / high_patients - low_having / low.patients < GAP_DIFFERENCE:
         return False
     share = (high.having + low_having) / (high_patients + low.patients)
-    g_statistic = _deviance(high.having, high_patients, share) + _deviance(low_having, low.patients, share)
+    g_statistic = binomial_deviance(high.having, high_patients, share) + binomial_deviance(
+        low_having, low.patients, share
+    )
     return g_statistic > BEYOND_CHANCE**2
 
 
@@ -96,17 +98,17 @@ def cause_flags(cause: Tally, min_cell: int) -> Iterator[str]:
         if _is_above(cause, share, errors=2):
             yield f"has/{share}"
         is_far_below = not cause.having and 2 * hidden < share * cause.patients
-        if is_far_below and _deviance(hidden, cause.patients, share) > BEYOND_CHANCE**2:
+        if is_far_below and binomial_deviance(hidden, cause.patients, share) > BEYOND_CHANCE**2:
             yield f"lacks/{share}"
 
 
 def _is_above(tally: Tally, share: float, errors: float) -> bool:
     patients = tally.patients + tally.slack
     is_larger = tally.having >= max(MIN_CELL, share * patients)
-    return is_larger and _deviance(tally.having, patients, share) > errors**2
+    return is_larger and binomial_deviance(tally.having, patients, share) > errors**2
 
 
-def _deviance(having: int, patients: int, share: float) -> float:
+def binomial_deviance(having: int, patients: int, share: float) -> float:
     """Return the squared distance of a count from the one that a share predicts, in standard errors."""
     cells = ((having, share * patients), (patients - having, (1 - share) * patients))
     return 2 * sum(count * math.log(count / expected) for count, expected in cells if count)

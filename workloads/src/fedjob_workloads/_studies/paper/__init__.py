@@ -5,7 +5,7 @@ every figure from which a reader could work one out. A term consists of *parts*,
 one for a main effect, several for an interaction.
 
 `by_arm`, `by_site`, `flow`, `curves` and `estimates` build the content; `names`, `wording`, `caveats`, `methods` and
-`recoding` give the words; `webpage`, `figures` and `spreadsheet` format it. `assembly` builds the
+`recoding` give the words; `printing`, `figures` and `spreadsheet` format it. `assembly` builds the
 report of one model, and `plan` joins several, with `differences`, `overview`, `plan_methods` and `chapters`. To show a
 new method's results, add one file to `topics`, as `topic` explains.
 

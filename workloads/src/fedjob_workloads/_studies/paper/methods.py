@@ -10,7 +10,6 @@ hidden count, and ``min_cell`` is the smallest that is shown.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from fedjob_operator._report.document import Report
 from fedjob_operator._report.methods.phrases import counted
 from fedjob_operator._report.methods.protection import protection
 from fedjob_workloads._studies.paper.document import Paper
@@ -23,12 +22,12 @@ from fedjob_workloads._tables.paper.project import project_methods
 _TEST_NAMES: Final = {"F": "F tests", "LikelihoodRatio": "likelihood-ratio tests"}
 
 
-def methods(words: Wording, report: Report, passages: Sequence[Passage], further: Sequence[str] = ()) -> str:
+def methods(words: Wording, report: Paper, passages: Sequence[Passage], further: Sequence[str] = ()) -> str:
     """Return a line for each paragraph: the data, the analysis, any ``further`` models, and the computation."""
     data = [
         *project_methods(report.project, report.min_cell),
         *_rows(words, report),
-        _rewording(passages).get("outcome", _outcome(words, report.flow.events if report.flow else None)),
+        _outcome(words, report.flow.events if report.flow else None),
         *_definitions(words),
         *recoding(words.job_results.job),
     ]
@@ -37,10 +36,9 @@ def methods(words: Wording, report: Report, passages: Sequence[Passage], further
     return "\n".join(" ".join(filter(None, sentences)) for sentences in paragraphs)
 
 
-def model_sentences(words: Wording, report: Report, passages: Sequence[Passage]) -> list[str]:
+def model_sentences(words: Wording, report: Paper, passages: Sequence[Passage]) -> list[str]:
     """Return the sentences in which the models of a plan can differ."""
-    outcome = _rewording(passages).get("outcome", _outcome(words, None))
-    sentences = [*_eligibility(words), outcome, *_analysis(words, report, passages)]
+    sentences = [*_eligibility(words), _outcome(words, None), *_analysis(words, report, passages)]
     if report.omissions:
         sentences += _limits_of_masks(words)
     return list(filter(None, sentences))
@@ -52,12 +50,8 @@ def _definitions(words: Wording) -> Iterator[str]:
             yield f"{words.explained(column.alias)} was defined as {column.definition}."
 
 
-def _rewording(passages: Sequence[Passage]) -> dict[Subject, str]:
-    return {subject: text for passage in passages for subject, text in passage.rewording.items()}
-
-
-def _analysis(words: Wording, report: Report, passages: Sequence[Passage]) -> Iterator[str]:
-    reworded = _rewording(passages)
+def _analysis(words: Wording, report: Paper, passages: Sequence[Passage]) -> Iterator[str]:
+    reworded = {subject: text for passage in passages for subject, text in passage.rewording.items()}
     if words.result.failure is None:
         yield from _fit(words, reworded)
     else:
@@ -82,7 +76,7 @@ def _limits_of_masks(words: Wording) -> Iterator[str]:
         yield "The study asked for effects of single sites, which masks do not hide."
 
 
-def _rows(words: Wording, report: Report) -> Iterator[str]:
+def _rows(words: Wording, report: Paper) -> Iterator[str]:
     sites = counted(report.site_count, "simulated site" if words.job_results.is_simulated else "site")
     rows = f"{report.flow.analysed:,} " if report.flow and report.flow.analysed else ""
     yield f"We analysed {rows}observations from {sites}."
@@ -122,7 +116,7 @@ def _outcome(words: Wording, count: int | None) -> str:
     return f"The outcome was {outcome}."
 
 
-def _table_one(words: Wording, report: Report) -> Iterator[str]:
+def _table_one(words: Wording, report: Paper) -> Iterator[str]:
     table = report.baseline
     if table is None or not table.variables:
         return
@@ -199,7 +193,7 @@ def _standard_errors(words: Wording, reworded: Mapping[Subject, str]) -> Iterato
     )
 
 
-def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject, str]) -> Iterator[str]:
+def _further_analyses(words: Wording, report: Paper, reworded: Mapping[Subject, str]) -> Iterator[str]:
     if report.tests:
         tests = " or ".join(dict.fromkeys(_TEST_NAMES.get(test.method, "Wald tests") for test in report.tests))
         yield f"Interactions and terms with several coefficients were tested jointly by {tests}."
@@ -207,7 +201,7 @@ def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject,
         yield reworded["curves"]
     elif report.survival:
         comparison = ", and compared by the log-rank test" if report.log_rank else ""
-        variance = "" if Paper.of(report).lacks_survival_errors else " with Greenwood's variance"
+        variance = "" if report.lacks_survival_errors else " with Greenwood's variance"
         yield f"Survival was estimated by the Kaplan\N{EN DASH}Meier method{variance}{comparison}."
     if report.proportional_hazards:
         yield "Proportional hazards were checked by score tests of a linear change of each effect with time."
@@ -219,7 +213,7 @@ def _further_analyses(words: Wording, report: Report, reworded: Mapping[Subject,
         )
 
 
-def _software(words: Wording, report: Report) -> Iterator[str]:
+def _software(words: Wording, report: Paper) -> Iterator[str]:
     yield f"The analysis used fedjob {words.result.version}, which fits the pooled model from the sites' sums."
     yield from protection(words.job_results)
     has_secure_aggregation = bool(report.omissions)

@@ -32,7 +32,7 @@ from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.exhibits import Exhibit
 from fedjob_workloads._studies.paper.wording import Wording
 
-Subject: TypeAlias = Literal["outcome", "fit", "errors", "curves"]
+Subject: TypeAlias = Literal["fit", "errors", "curves"]
 """The subject of a usual sentence of the Methods that a method may have to replace."""
 
 

@@ -8,10 +8,7 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
 from typing import Any, ClassVar, Self
 
-from pydantic import (
-    ValidationError,
-    model_validator,
-)
+from pydantic import ValidationError, model_validator
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
@@ -21,21 +18,15 @@ from fedjob_workloads._studies.schemas.borrowed import borrowed_variables
 from fedjob_workloads._studies.schemas.derived import Derived
 from fedjob_workloads._studies.schemas.effects import check_effect
 from fedjob_workloads._studies.schemas.families import ORDINAL, families_with, supports
-from fedjob_workloads._studies.schemas.plan import (
-    MAIN,
-    OF_WHOLE_PLAN,
-    PlanEntry,
-    as_in_manifest,
-    resolved_settings,
-)
+from fedjob_workloads._studies.schemas.plan import MAIN, OF_WHOLE_PLAN, PlanEntry, as_in_manifest, resolved_settings
 from fedjob_workloads._studies.schemas.propensity_rules import check_propensity
 from fedjob_workloads._studies.schemas.selection import Selection, select
 from fedjob_workloads._studies.schemas.settings import StudySettings, checked_formula, checked_subset
 from fedjob_workloads._studies.schemas.survival_rules import check_survival
-from fedjob_workloads._studies.schemas.validation_rules import check_validated_model, check_validated_times
+from fedjob_workloads._studies.schemas.validation_rules import check_validation
 from fedjob_workloads._tables.formula.derived import resolved
 from fedjob_workloads._tables.formula.parser import parse, verified
-from fedjob_workloads._tables.formula.terms import Formula, expand
+from fedjob_workloads._tables.formula.terms import expand
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.formula.unsupported import refusal_of_settings
 
@@ -90,15 +81,7 @@ class StudyParameters(StudySettings):
         check_propensity(self)
         check_survival(self, formula)
         check_effect(self)
-        self._check_validation(formula)
-
-    def _check_validation(self, formula: Formula) -> None:
-        if self.validation is None:
-            return
-        methods = [name for name in ("propensity", "competing", "periods") if getattr(self, name)]
-        check_validated_model(self.validation, formula, self.model, methods)
-        if formula.time is not None:
-            check_validated_times(self.validation, self.times, self.time_grid)
+        check_validation(self, formula)
 
     @property
     def main(self) -> "StudyParameters":

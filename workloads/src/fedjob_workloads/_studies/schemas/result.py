@@ -19,6 +19,7 @@ from fedjob_protocol.algorithms._results import Result, WorkloadResult
 from fedjob_protocol.wire import Answer, Line, is_absent
 from fedjob_workloads._studies.schemas.effects import Covariance, Spline, TreatmentEffects
 from fedjob_workloads._studies.schemas.equation import Equation
+from fedjob_workloads._studies.schemas.plan import in_model
 from fedjob_workloads._studies.schemas.propensity import Propensity
 from fedjob_workloads._studies.schemas.survival import CompetingRisks, PeriodModel, SurvivalSummary
 from fedjob_workloads._studies.schemas.validation import Performance
@@ -250,3 +251,15 @@ def study_result_in(results: Iterable[Result | None] | None) -> StudyResult | No
         if isinstance(result, WorkloadResult):
             return StudyResult.model_validate(result.model_dump(by_alias=True))
     return None
+
+
+def all_warnings(result: StudyResult) -> list[str]:
+    """Return the failures first, and each warning that a further model does not share with the main one."""
+    models = result.models or ()
+    lines = [f"the main model has no result: {result.failure}"] if result.failure else []
+    lines += [f"model {model.name!r} has no result: {model.reason}" for model in models if model.reason]
+    lines += result.warnings
+    for model in models:
+        if model.result:
+            lines += [in_model(model.name, line) for line in model.result.warnings if line not in result.warnings]
+    return lines

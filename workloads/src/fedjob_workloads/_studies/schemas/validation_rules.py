@@ -1,10 +1,10 @@
 """Refuse the settings of a study with which its ``validation`` would be wrong, before the job starts."""
 
-import math
 from collections.abc import Iterable, Sequence
 
 from fedjob_protocol.declaration import StudyMethod
 from fedjob_workloads._studies.schemas.families import families_with, supports
+from fedjob_workloads._studies.schemas.settings import StudySettings
 from fedjob_workloads._studies.schemas.validation import APPARENT, EXTERNAL, EarlierModel, Validation
 from fedjob_workloads._tables.formula.derived import spelled_out
 from fedjob_workloads._tables.formula.parser import parse
@@ -12,15 +12,15 @@ from fedjob_workloads._tables.formula.terms import Formula
 from fedjob_workloads._tables.formula.tree import FormulaError, Node
 
 
-def check_validated_model(validation: Validation, formula: Formula, model: str | None, others: Sequence[str]) -> None:
-    """Raise `ValueError` unless the model gives each patient one prediction.
-
-    ``others`` names those of ``propensity``, ``competing`` and ``periods`` that the study has.
-    """
-    if not supports(model, StudyMethod.VALIDATION):
+def check_validation(study: StudySettings, formula: Formula) -> None:
+    """Raise `ValueError` unless a validated model gives each patient one prediction."""
+    validation = study.validation
+    if validation is None:
+        return
+    if not supports(study.model, StudyMethod.VALIDATION):
         families = families_with(StudyMethod.VALIDATION, "and")
-        raise ValueError(f"validation is for {families} models, not {model}; remove it")
-    if others:
+        raise ValueError(f"validation is for {families} models, not {study.model}; remove it")
+    if others := [name for name in ("propensity", "competing", "periods") if getattr(study, name)]:
         raise ValueError(f"validation does not allow for {others[0]}; remove one of them")
     if formula.cluster or formula.start:
         raise ValueError("validation needs one row for each patient; remove it, or cluster() and the start in Surv()")
@@ -32,14 +32,14 @@ def check_validated_model(validation: Validation, formula: Formula, model: str |
         raise ValueError("validation.survival needs Surv(time, event) before the ~; remove it")
     if validation.source:
         _check_definitions(validation.source, formula)
+    if formula.time is not None:
+        _check_times(validation, study.times)
 
 
-def check_validated_times(validation: Validation, times: Sequence[float], grid: float | None) -> None:
+def _check_times(validation: Validation, times: Sequence[float]) -> None:
     """Raise `ValueError` unless a Cox model has a risk at each of some times."""
     if not times:
         raise ValueError("a Cox model is validated by its risks at some time; state that in times")
-    if grid and not all(math.isclose(time / grid, round(time / grid)) for time in times):
-        raise ValueError(f"validation needs times that are multiples of timeGrid {grid:g}; change one of them")
     if validation.method != EXTERNAL:
         return
     known = validation.source.times if validation.source else times

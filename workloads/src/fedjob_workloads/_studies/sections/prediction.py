@@ -100,7 +100,7 @@ class ValidationSection(Section):
 
     @property
     def _horizons(self) -> list[float | None]:
-        return [*sorted(set(self.view.parameters.times))] or [None]
+        return [*self.view.parameters.times] or [None]
 
     @property
     def _obstacle_to_leaving_out(self) -> str | None:

@@ -22,7 +22,7 @@ from fedjob_protocol._tables.preparation import Preparation
 from fedjob_workloads._studies.design.model_frame import Consent, Frame
 from fedjob_workloads._studies.rounds.gate import Gate
 from fedjob_workloads._studies.schemas.parameters import StudyParameters
-from fedjob_workloads._studies.site.project.judged import judged
+from fedjob_workloads._studies.site.project.lists import judged
 from fedjob_workloads._studies.site.strict_rules import ClearedRules, StrictRules
 from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._tables.site.opening.selected_rows import Rows

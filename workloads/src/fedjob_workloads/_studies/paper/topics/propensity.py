@@ -63,17 +63,10 @@ def _write(words: Wording, report: Paper) -> Passage | None:
 
 
 def _sizes(words: Wording, stored: Propensity, report: Paper) -> Iterator[EffectiveSize]:
+    shown = set() if hides_sizes(stored, report) else {"rows", "total_weight", "effective_size"}
     for arm, group, treated in zip(stored.arms, arm_levels(words, stored), (False, True), strict=True):
-        if hides_sizes(stored, report):
-            yield EffectiveSize(group=group, treated=treated)
-        else:
-            yield EffectiveSize(
-                group=group,
-                treated=treated,
-                rows=arm.rows,
-                total_weight=arm.total_weight,
-                effective_size=arm.effective_size,
-            )
+        figures = arm.model_dump(by_alias=False, include=shown)
+        yield EffectiveSize(group=group, treated=treated, **figures)
 
 
 def _size_table(words: Wording, stored: Propensity, sizes: Sequence[EffectiveSize]) -> TextTable:

@@ -20,7 +20,6 @@ from fedjob_workloads._studies.paper.weighted_arms import arm_titles, column_tit
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.propensity.balance import IMBALANCED
 from fedjob_workloads._studies.schemas.propensity import CovariateBalance, Propensity
-from fedjob_workloads._studies.schemas.result import study_result_in
 
 
 class BalanceRecord(Answer):
@@ -54,7 +53,7 @@ def _write(words: Wording, report: Paper) -> Passage | None:
     hides_all = hides_sizes(stored, report)
     revealing = [each for each in stored.balance if hides_all or _tells_small_count(each, stored, report.min_cell)]
     hidden = {part.variable for each in revealing for part in each.parts}
-    has_other_rows = report.is_further and not _has_main_rows(words)
+    has_other_rows = _has_other_rows(words)
     records = []
     for each in stored.balance:
         term = words.names.term(each.parts)
@@ -80,16 +79,18 @@ def _write(words: Wording, report: Paper) -> Passage | None:
 
 def shows_all_means(words: Wording, stored: Propensity, report: Paper) -> bool:
     """Return whether the table of balance has each arm's mean of every column."""
-    if hides_sizes(stored, report) or (report.is_further and not _has_main_rows(words)):
+    if hides_sizes(stored, report) or _has_other_rows(words):
         return False
     return not any(_tells_small_count(each, stored, report.min_cell) for each in stored.balance)
 
 
-def _has_main_rows(words: Wording) -> bool:
-    main = study_result_in(words.job_results.final.results)
-    assert main is not None
+def _has_other_rows(words: Wording) -> bool:
+    """Return whether a further model of a plan has other rows than the main one."""
+    if not words.earlier:
+        return False
     own = words.result.flow
-    return (own.eligible, own.analysed, own.missing) == (main.flow.eligible, main.flow.analysed, main.flow.missing)
+    main = words.earlier[0].result.flow
+    return (own.eligible, own.analysed, own.missing) != (main.eligible, main.analysed, main.missing)
 
 
 def _rounded(difference: float | None) -> float | None:

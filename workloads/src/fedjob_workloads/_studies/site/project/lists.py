@@ -6,6 +6,8 @@ To cover a new kind of sum, write a function that yields its figures, and add it
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
+from fedjob_protocol._tables.clearance import Clearance
+from fedjob_workloads._studies.consent.sum_kinds import Listed
 from fedjob_workloads._studies.site.project import columns, counted_pairs, treatment_columns
 from fedjob_workloads._tables.pooled.submission import Figure
 
@@ -41,3 +43,18 @@ FITTED: Final[tuple[Listing, ...]] = (
 """These are required too, but they belong to the weights and products of one fit, and are judged among themselves."""
 SEPARABLE: Final[tuple[Listing, ...]] = (columns.centred_columns, treatment_columns.standardised_within_sites)
 """Each site sums these with a factor of its own, so they need their patients without any two sites."""
+
+
+def judged(clearance: Clearance | None) -> frozenset[Listed]:
+    """Tell the gate in which ways the sites have judged an analysis. Without a verdict, a site's rules cover all."""
+    if clearance is None:
+        return frozenset(Listed)
+    is_judged = {
+        Listed.REQUIRED: bool(REQUIRED),
+        Listed.OPTIONAL: bool(OPTIONAL),
+        Listed.FITTED: bool(FITTED),
+        Listed.WHOLE_COHORT: True,
+        Listed.BY_SITE: not clearance.is_pooled,
+        Listed.BY_EXCEPTION: clearance.is_exception,
+    }
+    return frozenset(way for way, applies in is_judged.items() if applies)
