@@ -17,13 +17,7 @@ from fedjob_protocol._numerics.sums import from_fixed, is_blinded, to_fixed
 from fedjob_protocol._tables.summary import Count
 from fedjob_protocol.wire import MAX_SAFE_INTEGER, Message, is_absent
 from fedjob_workloads._studies.schemas.inputs import InputKind, StudyInput
-from fedjob_workloads._studies.schemas.outline import (
-    LARGEST_FIGURE,
-    VALUE_HASHES,
-    KeptRows,
-    Quartiles,
-    SiteOutline,
-)
+from fedjob_workloads._studies.schemas.outline import LARGEST_FIGURE, VALUE_HASHES, KeptRows, Quartiles, SiteOutline
 
 _HASHES_PER_SUM: Final = 8
 _BITS_PER_HASH: Final = 24

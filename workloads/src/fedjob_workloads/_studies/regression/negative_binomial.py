@@ -28,13 +28,7 @@ from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.model_matrix import Design
 from fedjob_workloads._studies.design.outcome import Outcome
-from fedjob_workloads._studies.regression.fit import (
-    Estimates,
-    Estimator,
-    Likelihood,
-    NewtonFit,
-    has_converged,
-)
+from fedjob_workloads._studies.regression.fit import Estimates, Estimator, Likelihood, NewtonFit, has_converged
 from fedjob_workloads._studies.regression.glm import START, PooledRate, site_intercept
 from fedjob_workloads._studies.regression.model import Model
 from fedjob_workloads._studies.regression.roots import root_of_score

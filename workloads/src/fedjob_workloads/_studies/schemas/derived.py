@@ -7,14 +7,7 @@ its definition, so no rule can overlook one. For that, ``derived`` must be decla
 from collections.abc import Iterable
 from typing import Annotated, TypeAlias
 
-from pydantic import (
-    AfterValidator,
-    BeforeValidator,
-    GetPydanticSchema,
-    ValidationInfo,
-    WithJsonSchema,
-    WrapSerializer,
-)
+from pydantic import AfterValidator, BeforeValidator, GetPydanticSchema, ValidationInfo, WithJsonSchema, WrapSerializer
 
 from fedjob_protocol.wire import Message
 from fedjob_workloads._tables.formula.derived import as_written, defined, resolved

@@ -2,20 +2,13 @@
 
 from typing import Annotated, ClassVar, Final, Literal, TypeAlias
 
-from pydantic import (
-    AfterValidator,
-    Field,
-    StrictBool,
-)
+from pydantic import AfterValidator, Field, StrictBool
 
 from fedjob_protocol.declaration import ModelTraits
 from fedjob_protocol.wire import Identifier, Line, Message, Number
 from fedjob_workloads._studies.schemas.derived import Derived, Expression
 from fedjob_workloads._studies.schemas.families import family_traits
-from fedjob_workloads._studies.schemas.plan import (
-    MAX_MODELS,
-    PlanEntry,
-)
+from fedjob_workloads._studies.schemas.plan import MAX_MODELS, PlanEntry
 from fedjob_workloads._studies.schemas.validation import Validation
 from fedjob_workloads._tables.formula import sites
 from fedjob_workloads._tables.formula.derived import resolved

@@ -10,12 +10,7 @@ from typing import Any
 import numpy as np
 
 from fedjob_client.data.dataset import Array
-from fedjob_protocol._numerics.patients import (
-    count_patients,
-    counted_unit,
-    patient_total,
-    patients_of,
-)
+from fedjob_protocol._numerics.patients import count_patients, counted_unit, patient_total, patients_of
 from fedjob_workloads._studies.design.evaluation import evaluate
 from fedjob_workloads._studies.design.values import Values
 from fedjob_workloads._tables.formula.functions import operands

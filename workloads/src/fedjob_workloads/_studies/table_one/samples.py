@@ -13,13 +13,7 @@ from dataclasses import dataclass
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
-from fedjob_protocol._numerics.patients import (
-    Array,
-    differing_patients,
-    patient_total,
-    patients_by_value,
-    patients_of,
-)
+from fedjob_protocol._numerics.patients import Array, differing_patients, patient_total, patients_by_value, patients_of
 from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.design.model_frame import Frame
 from fedjob_workloads._studies.design.outcome import Outcome
