@@ -7,7 +7,8 @@ from statsmodels.duration.hazard_regression import PHReg
 from statsmodels.duration.survfunc import SurvfuncRight, survdiff
 
 from fedjob_protocol.algorithms import AlgorithmError
-from fedjob_workloads._studies.survival import cox, event_times, room
+from fedjob_workloads._studies.rounds import task
+from fedjob_workloads._studies.survival import cox, event_times
 from fedjob_workloads._studies.survival.risk_sets import RiskSets, timeline_of
 from fedjob_workloads._studies.survival.sketch import listed, sketch, sketch_shape
 from fedjob_workloads._studies.survival.times import Times
@@ -159,7 +160,7 @@ def test_too_many_times_refuse_only_a_model_across_sites(monkeypatch):
 
 
 def test_sums_that_exceed_a_round_name_the_grid(monkeypatch):
-    for module in (cox, room):
+    for module in (cox, task):
         monkeypatch.setattr(module, "MAX_EXACT", 150)
     with pytest.raises(AlgorithmError, match=r"too many different times.*timeGrid"):
         studied(TABLE, "Surv(left, died) ~ stage")
