@@ -29,7 +29,7 @@ class Exponential(Glm):
 def sites(monkeypatch):
     """Register the family as `make generate` would."""
     monkeypatch.setitem(builtin.BUILT_IN, "waits", (NoParameters, f"{__name__}:Exponential"))
-    monkeypatch.setitem(builtin.MODELS, "waits", NoParameters)
+    monkeypatch.setitem(builtin.MODELS._classes, "waits", NoParameters)
     monkeypatch.setitem(builtin.MODEL_TRAITS, "waits", Exponential.traits)
     random = np.random.default_rng(4)
     return [{"age": age, "wait": random.exponential(np.exp(age / 40))} for age in random.normal(50, 15, (2, 90))]

@@ -28,7 +28,7 @@ def declare(monkeypatch):
     def register(**changes):
         traits = Exponential.traits.model_copy(update={"link": Link.LOG, **changes})
         monkeypatch.setitem(builtin.BUILT_IN, "waits", (NoParameters, f"{Exponential.__module__}:Exponential"))
-        monkeypatch.setitem(builtin.MODELS, "waits", NoParameters)
+        monkeypatch.setitem(builtin.MODELS._classes, "waits", NoParameters)
         monkeypatch.setitem(builtin.MODEL_TRAITS, "waits", traits)
         monkeypatch.setitem(FAMILIES, "waits", traits)
 
