@@ -16,10 +16,9 @@ from torch.utils.checkpoint import checkpoint
 from torch.utils.data import DataLoader, default_collate
 
 from fedjob_client import randomness
-from fedjob_client._differential.mechanism import warn_of_clipping
 from fedjob_client._differential.denominators import Denominators
 from fedjob_client._differential.errors import UnsupportedError
-from fedjob_client._differential.mechanism import Mechanism
+from fedjob_client._differential.mechanism import Mechanism, warn_of_clipping
 from fedjob_client._differential.pytorch import Examples
 from fedjob_client._differential.support import loop_for
 from fedjob_client._training.training import evaluated

@@ -6,9 +6,8 @@ import numpy as np
 import pytest
 
 from fedjob_client._differential import mechanism
-from fedjob_client._differential.mechanism import warn_of_clipping
 from fedjob_client._differential.dense import clipped_sum
-from fedjob_client._differential.mechanism import GRID_BITS, Mechanism, poisson_batch
+from fedjob_client._differential.mechanism import GRID_BITS, Mechanism, poisson_batch, warn_of_clipping
 from fedjob_client._differential.support import loop_for
 from fedjob_client._models.model import flat
 from fedjob_client._training.wrappers import prepare

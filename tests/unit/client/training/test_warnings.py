@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from fedjob_client._host.clients import HostedClients
+from fedjob_client._tasks.evaluations import held_out_examples
 from fedjob_client._tasks.training import train_for
 from fedjob_client._training.description import described
-from fedjob_client._tasks.evaluations import held_out_examples
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.training import TrainingProgress
 from fedjob_client.errors import TrainerError

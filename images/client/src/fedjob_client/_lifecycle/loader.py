@@ -239,8 +239,12 @@ class TrainerLoader:
             layers=layers if config.model.exclude else None,
             is_private=self._is_private,
             job_digest=job_digest(config) if context.is_member else "",
-            is_approved=mandate_of(self._settings.site) is not None,
+            is_approved=self._is_approved(),
         )
+
+    def _is_approved(self) -> bool:
+        """Return whether a site has approved the job. The loader of a training pod learns that in another way."""
+        return mandate_of(self._settings.site) is not None
 
     def context(self, config: ClientConfig) -> ClientContext:
         """Return a new context of a client."""
