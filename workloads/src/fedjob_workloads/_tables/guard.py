@@ -17,9 +17,9 @@ from fedjob_client.trainer import Trainer
 from fedjob_protocol._tables.summary import UNUSABLE
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.project.gate import ProjectGate
+from fedjob_workloads._tables.site.site_rules import guard_rows
 from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance
 from fedjob_workloads._tables.site.workload import trainer_part_of
-from fedjob_workloads._tables.strict.site_rules import guard_rows
 
 
 class TablesGuard(WorkloadGuard):

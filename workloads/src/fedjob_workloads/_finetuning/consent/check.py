@@ -24,7 +24,7 @@ from fedjob_workloads._finetuning.trainers import libraries
 from fedjob_workloads._finetuning.trainers.bases import verified
 from fedjob_workloads._tables.checks.site_check import survey_lines
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
-from fedjob_workloads._tables.strict.site_rules import guard_rows
+from fedjob_workloads._tables.site.site_rules import guard_rows
 
 
 def check_lines(site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str]:

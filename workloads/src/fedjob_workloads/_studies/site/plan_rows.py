@@ -25,8 +25,8 @@ from fedjob_workloads._studies.site.table import StudyTable
 from fedjob_workloads._tables.pooled.isolation import IsolationSearch
 from fedjob_workloads._tables.reading.table import Column
 from fedjob_workloads._tables.site.opening.selected_rows import Rows
+from fedjob_workloads._tables.site.used_rows import parts_of
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet, Usage, are_similar, usage_of
-from fedjob_workloads._tables.strict.used_rows import parts_of
 
 _WAYS_ON: Final = (
     "use the same thresholds or distant ones, give all models the same complete rows with !is.na(column) in the main "

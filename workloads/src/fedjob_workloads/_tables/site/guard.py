@@ -45,11 +45,11 @@ from fedjob_workloads._tables.site.rows import JoiningSite, PreparedRows
 from fedjob_workloads._tables.site.small_groups import small_groups
 from fedjob_workloads._tables.site.source import TableSource
 from fedjob_workloads._tables.site.statistics import check_rows
+from fedjob_workloads._tables.site.used_rows import summed_columns, used_rows
 from fedjob_workloads._tables.strict.examples import check_combinations
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.one_site import OwnStudy
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
-from fedjob_workloads._tables.strict.used_rows import summed_columns, used_rows
 from fedjob_workloads._tables.strict.whole_file import WholeFile, read_whole
 from fedjob_workloads._tables.survey.pooling import own_preparation
 

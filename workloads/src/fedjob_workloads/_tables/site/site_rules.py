@@ -32,11 +32,11 @@ from fedjob_workloads._tables.reading.held_out import training_rows
 from fedjob_workloads._tables.reading.options import format_among
 from fedjob_workloads._tables.site.example_trainer import ExampleTrainer
 from fedjob_workloads._tables.site.trainer import TableTrainer, awaits_clearance
+from fedjob_workloads._tables.site.used_rows import used_rows
 from fedjob_workloads._tables.strict.examples import check_examples
 from fedjob_workloads._tables.strict.history import RowHistory
 from fedjob_workloads._tables.strict.row_sets import ANALYSED, RowSet
 from fedjob_workloads._tables.strict.studies import cohort_conditions, name_mark
-from fedjob_workloads._tables.strict.used_rows import used_rows
 from fedjob_workloads._tables.strict.whole_file import WholeFile, _codes, of_examples, read_whole
 
 if TYPE_CHECKING:
