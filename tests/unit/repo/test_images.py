@@ -164,7 +164,7 @@ def test_the_image_without_cuda_has_the_other_libraries_of_the_torch_image():
     for_gpus = {name for name in {*with_cuda, *from_conda} if re.search("cuda|nvidia|triton", name)}
     assert from_pip.items() <= with_cuda.items()
     assert with_cuda.keys() - from_pip.keys() - from_conda == for_gpus
-    assert not from_conda & from_pip.keys()
+    assert from_conda & from_pip.keys() == {"tzdata"}  # conda's package of that name has no Python module
 
 
 def test_gpu_packages_are_the_client_packages_plus_the_kernel_compiler():

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from pydantic import create_model
@@ -73,7 +74,7 @@ def test_a_further_field_with_its_default_changes_no_screen(path):
 def test_the_audit_log_has_a_further_field(path, tmp_path):
     analysis = with_field(FULL, path, TEXT)
     member = Member(tmp_path, trainers=["builtin:logistic"])
-    auditor = Auditor(tmp_path / "audit.jsonl", analysis)
+    auditor = Auditor(tmp_path / "audit.jsonl", Mock(analysis=analysis, project=None))
     auditor.begin(analysis.config, member.join(an_analysis().config), member.site)
     auditor.write(Outgoing(task="join"), "server")
     (line,) = (tmp_path / "audit.jsonl").read_text().splitlines()

@@ -50,9 +50,9 @@ def bringing(source, trainer="brought:Trainer", **changes):
 
 
 def typed(site, capsys, *words):
-    with pytest.raises(SystemExit):
+    with pytest.raises(SystemExit) as ended:
         main([*map(str, words), "--state-dir", str(site.path)])
-    return "".join(capsys.readouterr())
+    return "".join(capsys.readouterr()) + str(ended.value.code)
 
 
 @pytest.mark.parametrize("trainer", ["brought:Trainer", "brought.py"])
