@@ -5,10 +5,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from fedjob._cli.federation import cluster_options
 from fedjob._cli.new_manifest import write_manifest
 from fedjob._cli.output import answer
-from fedjob._cluster.client import Cluster
+from fedjob._cluster.client import Cluster, cluster_options
 from fedjob._federation.hub import running_hub
 from fedjob._manifest.baseline import baseline_comment, with_baseline
 from fedjob._manifest.request import CatalogueSource, FederationDraft

@@ -5,6 +5,7 @@ Every command with ``--namespace`` goes through a `Cluster`, which logs in on fi
 
 import json
 import re
+import shlex
 import weakref
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
@@ -160,6 +161,14 @@ class Cluster:
             for warning in response.headers.getlist("Warning"):
                 warn(f"warning: {warning.removeprefix('299 - ')}")
             yield response
+
+
+def cluster_options(cluster: Cluster | None) -> str:
+    """Return the options that a command in a hint needs to reach the same place."""
+    if cluster is None:
+        return ""
+    context = ["--context", cluster.named_context] if cluster.named_context else []
+    return f" {shlex.join(['--namespace', cluster.current_namespace, *context])}"
 
 
 @contextmanager

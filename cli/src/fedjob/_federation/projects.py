@@ -99,11 +99,6 @@ class ProjectAccess:
         return parsed_answer(kind, self.send(method, path, body), self.federation)
 
 
-def as_coordinator(hub: Hub) -> ProjectAccess:
-    """Return the access of somebody who has the hub's folder or its cluster."""
-    return ProjectAccess(federation=hub.name, caller=COORDINATOR, send=hub.transport.request)
-
-
 def as_researcher(federation: str) -> ProjectAccess:
     """Return the access of the researcher who has logged in on this machine."""
     from fedjob._federation.researcher_link import ResearcherLink  # noqa: PLC0415 - it imports urllib3, which is slow
@@ -130,4 +125,4 @@ def access_beside(hub: Hub, project: str) -> ProjectAccess:
         view = hub.project(project)
         if view.project.keys.get(login.researcher) == login.key.public and login.researcher not in view.removed:
             return as_researcher(hub.name)
-    return as_coordinator(hub)
+    return ProjectAccess(federation=hub.name, caller=COORDINATOR, send=hub.transport.request)

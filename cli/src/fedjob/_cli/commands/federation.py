@@ -102,7 +102,7 @@ def login_command(invitation: Path, server_ca: Path | None, insecure: bool) -> N
 
     This creates your key in ~/.local/state/fedjob/logins, or below XDG_STATE_HOME. You log in once.
     """
-    from fedjob._cli.projects import login
+    from fedjob._cli.federation import login
 
     login(invitation, server_ca, insecure=insecure)
 
@@ -117,7 +117,7 @@ def propose_command(name: str, file: Path, cluster: "Cluster | None") -> None:
     FILE is YAML with name, purpose, researchers, data, columns, analyses and until. To amend the project, change the
     file and propose it again.
     """
-    from fedjob._cli.projects import propose
+    from fedjob._cli.federation import propose
 
     propose(name, file, cluster)
 
@@ -131,13 +131,8 @@ def show_command(name: str, cluster: "Cluster | None") -> None:
     A researcher sees only their own projects.
     """
     from fedjob._cli.federation import show
-    from fedjob._cli.projects import show_own_projects
-    from fedjob._federation.projects import is_only_researcher
 
-    if cluster is None and is_only_researcher(name):
-        show_own_projects(name)
-    else:
-        show(name, cluster)
+    show(name, cluster)
 
 
 @federation_group.command("page")
@@ -164,14 +159,8 @@ def remove_command(
     if sum(map(bool, (sites, researcher, project))) != 1:
         raise click.UsageError("name either sites, or a researcher with --researcher, or a project with --project")
     from fedjob._cli.federation import remove
-    from fedjob._cli.projects import end_project, remove_researcher
 
-    if researcher:
-        remove_researcher(name, researcher, cluster)
-    elif project:
-        end_project(name, project, cluster)
-    else:
-        remove(name, sites, cluster)
+    remove(name, sites, researcher, project, cluster)
 
 
 @federation_group.command("rotate")
