@@ -15,7 +15,7 @@ from fedjob._engine.packing import choose_here
 from fedjob._engine.preloading import libraries_of
 from fedjob._errors import ProgramError, UsageError
 from fedjob._local.machine import this_machine
-from fedjob._local.processes import module_command
+from fedjob._local.processes import child_environment, module_command
 from fedjob._manifest.coverage import data_at_sites
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.validation import TRIAL
@@ -37,11 +37,9 @@ from fedjob_operator._core.steps.tasks import training_config
 from fedjob_operator._validation.training import why_not_vectorized
 from fedjob_protocol._messages.trial import LeakCheck, TrialOptions
 from fedjob_protocol._registry.references import is_script
-from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.gpu_pool import trial_variables
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.system import UTF8_STREAMS
-from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol._tables.preparation import Preparation
 from fedjob_protocol._tables.summary import SURVEYED, TABLE
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig, PartitionScheme
@@ -83,9 +81,7 @@ def trial_settings(
         preparation=preparation,
     )
     environment = {
-        **FIXED_HASH_SEED,
-        **os.environ,
-        **user_variables(os.environ),
+        **child_environment(),
         **trial_variables(os.environ, group.gpus, group.torchrun_processes),
         **as_variables(CONFIG_VARIABLE, config),
     }

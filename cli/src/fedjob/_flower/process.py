@@ -12,11 +12,9 @@ from pathlib import Path
 from typing import IO, Any, TypeAlias
 
 from fedjob._errors import ProgramError
-from fedjob._local.processes import STOP_SECONDS
+from fedjob._local.processes import STOP_SECONDS, child_environment
 from fedjob_protocol._runtime.child import Child
-from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.link import LinkError
-from fedjob_protocol._runtime.user import user_variables
 
 Request: TypeAlias = dict[str, Any]
 
@@ -49,7 +47,7 @@ class ServerProcess:
             stdin=subprocess.DEVNULL,
             stdout=output,
             cwd=folder,
-            env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)},
+            env=child_environment(),
         )
 
     def receive(self) -> Request:

@@ -1,16 +1,14 @@
 """Download MNIST or CIFAR-10 in a child process, for ``fedjob data fetch`` and before a run that needs them."""
 
-import os
 import subprocess
 from pathlib import Path
 from typing import Final
 
 from fedjob._errors import DataError
-from fedjob._local.processes import module_command
+from fedjob._local.processes import child_environment, module_command
 from fedjob._observer import observer
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._runtime.system import UTF8_STREAMS
-from fedjob_protocol._runtime.user import user_variables
 
 PUBLISHED: Final = ("cifar10", "mnist")
 """Data sets that the client's program can download."""
@@ -39,7 +37,7 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
         module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
-        env={**os.environ, **user_variables(os.environ), **UTF8_STREAMS},
+        env=child_environment() | UTF8_STREAMS,
         encoding="utf-8",
         check=False,
     )

@@ -31,6 +31,11 @@ _waiting: dict[tuple[str, ...], subprocess.Popen[str]] = {}
 """The processes of `started_early` that have no input yet, by their folder and command."""
 
 
+def child_environment() -> dict[str, str]:
+    """Return the variables of a child: ours, with a fixed hash seed, and a home even if the user has no account."""
+    return {**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ)}
+
+
 def module_command(module: str, *arguments: str) -> list[str]:
     """Return a command that runs a module, and ends if this process does."""
     # On Windows, the child's direct parent may be the launcher of a virtual environment, so we pass our id.
@@ -108,7 +113,7 @@ def _start(command: list[str], folder: Path) -> subprocess.Popen[str]:
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        env={**FIXED_HASH_SEED, **os.environ, **user_variables(os.environ), **UTF8_STREAMS},
+        env=child_environment() | UTF8_STREAMS,
         encoding="utf-8",
         errors="replace",
     )

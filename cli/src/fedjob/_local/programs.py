@@ -10,13 +10,12 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedjob._errors import ProgramError
-from fedjob._local.processes import HOST, STOP_SECONDS
+from fedjob._local.processes import HOST, STOP_SECONDS, child_environment
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.lifeline import LIFELINE_ON_STDIN, LIFELINE_VARIABLE, STOP_REQUEST
 from fedjob_protocol._runtime.long_variables import as_variables
 from fedjob_protocol._runtime.process import Announcement
 from fedjob_protocol._runtime.system import DETACHED, IS_UNIX, UTF8_STREAMS
-from fedjob_protocol._runtime.user import user_variables
 from fedjob_protocol.config import CONFIG_VARIABLE, ClientConfig
 
 
@@ -79,11 +78,8 @@ class Program:
 
 def start_predictor(config: ClientConfig, *, log: Path, folder: Path) -> Program:
     """Start a client that answers ``/predict`` with a committed model, on a free port."""
-    environment = {
-        **os.environ,
-        **user_variables(os.environ),
-        **as_variables(CONFIG_VARIABLE, config.model_dump_json(by_alias=True, exclude_none=True)),
-    }
+    settings = config.model_dump_json(by_alias=True, exclude_none=True)
+    environment = child_environment() | as_variables(CONFIG_VARIABLE, settings)
     return Program("fedjob_client", "--host", HOST, "--port", "0", environment=environment, log=log, folder=folder)
 
 
