@@ -334,20 +334,13 @@ class Run:
                 raise UsageError(f"{', '.join(options)} can only be used for runs on this machine")
             resume_job(source, overrides)
             return self.wait() if wait else self
-        if overrides or not source.is_running():
-            if self._started:
-                start, plan, earlier_options = self._started
-            else:
-                start = _restart(source, overrides=())
-                plan = _stored_plan(source)
-                earlier_options = RunArguments()
-            options = {**earlier_options, **options}
-            plan = plan_of(plan.home, plan.code, source.path, options, resume=True)
-            if overrides:
-                start = _restart(source, overrides)
-            with self._attached(start, plan, options):
-                return self if wait is False else self.wait()
-        return self if wait is False else self.wait()
+        if source.is_running() and not overrides:
+            return self if wait is False else self.wait()
+        start, plan, earlier_options = self._started or (_restart(source, ()), _stored_plan(source), RunArguments())
+        options = {**earlier_options, **options}
+        plan = plan_of(plan.home, plan.code, source.path, options, resume=True)
+        with self._attached(_restart(source, overrides) if overrides else start, plan, options):
+            return self if wait is False else self.wait()
 
     @contextmanager
     def _attached(self, start: Start, plan: Plan, options: RunArguments) -> Iterator[None]:
