@@ -37,7 +37,7 @@ def fetch_data(name: str, folder: Path | None = None, *, base: str | None = None
         module_command("fedjob_client._datasets.published", name, *options),
         stdout=subprocess.PIPE,
         stderr=None if observer().has_terminal else subprocess.DEVNULL,
-        env=child_environment() | UTF8_STREAMS,
+        env={**child_environment(), **UTF8_STREAMS},
         encoding="utf-8",
         check=False,
     )

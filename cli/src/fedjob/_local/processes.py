@@ -113,7 +113,7 @@ def _start(command: list[str], folder: Path) -> subprocess.Popen[str]:
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        env=child_environment() | UTF8_STREAMS,
+        env={**child_environment(), **UTF8_STREAMS},
         encoding="utf-8",
         errors="replace",
     )
