@@ -18,6 +18,7 @@ from fedjob_agent._state.folder import (
     FORMAT,
     AgentFolder,
     read_content,
+    read_dispensable,
     read_record,
     reporting_write_errors,
     write_record,
@@ -215,9 +216,7 @@ class JobStore:
 
     def last_decision(self, uid: str) -> Decision | None:
         """Return the last decision for the hub; ``None`` also if it is damaged, since the next one replaces it."""
-        with suppress(SettingsError):
-            return read_record(self.folder.job_folder(uid) / DECISION_FILE, Decision)
-        return None
+        return read_dispensable(self.folder.job_folder(uid) / DECISION_FILE, Decision)
 
     def results_folder(self, record: JobRecord) -> Path:
         """Return the folder for the results of a job's current run."""

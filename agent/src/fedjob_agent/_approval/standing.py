@@ -20,7 +20,13 @@ from pydantic import AwareDatetime, Field
 from fedjob_agent._approval.records import Approval, Confinement, JobRecord, JobStore, Scope, confinement_of
 from fedjob_agent._hub.results import received_model
 from fedjob_agent._member.task_history import shown_models
-from fedjob_agent._state.folder import FORMAT, AgentFolder, read_record, reporting_write_errors, write_record
+from fedjob_agent._state.folder import (
+    FORMAT,
+    AgentFolder,
+    read_dispensable,
+    reporting_write_errors,
+    write_record,
+)
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._federation.job_scope import JobScope
@@ -114,10 +120,7 @@ class StandingStore:
         approvals = []
         problems = []
         for file in self.files():
-            try:
-                approval = read_record(file, StandingApproval)
-            except SettingsError:
-                approval = None
+            approval = read_dispensable(file, StandingApproval)
             if approval and approval.id == file.stem:  # a copy would outlast the revocation
                 approvals.append(approval)
             elif file.exists():

@@ -8,13 +8,12 @@ The site's `KeyRecord` has the newest list, the accepted ones, and any alarm.
 
 import asyncio
 import logging
-from contextlib import suppress
 from typing import Final
 
 from fedjob_agent._dialog.terminal import require_consent, say
 from fedjob_agent._hub.link import HubLink, check_membership, open_link
 from fedjob_agent._hub.transport import HubError, parsed
-from fedjob_agent._state.folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import AgentFolder, read_dispensable, read_record, write_record
 from fedjob_agent._state.own_key import OwnKey
 from fedjob_agent._state.trust import KeyRecord, differences
 from fedjob_client.errors import SettingsError
@@ -100,10 +99,8 @@ def keep_invited(folder: AgentFolder, notice: Notice) -> None:
     """Store the invited sites for the commands. If a command polled the hub, it would displace the running agent."""
     invited = _Invited(keys=notice.keys, names=notice.invited)
     file = folder.path / INVITED_FILE
-    with suppress(SettingsError):  # a damaged copy is replaced
-        if read_record(file, _Invited) == invited:
-            return
-    write_record(file, invited)
+    if read_dispensable(file, _Invited) != invited:
+        write_record(file, invited)
 
 
 def newest_keys(folder: AgentFolder) -> tuple[KeyList, KeyReport]:

@@ -8,7 +8,6 @@ sending and storing repeats it. A notification has nothing from the site's data,
 import hashlib
 import threading
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
 from fedjob_agent._approval.review import Review
@@ -19,7 +18,7 @@ from fedjob_agent._page.waiting import Pending, pending_decisions
 from fedjob_agent._policy.data_files import file_version
 from fedjob_agent._policy.setting_lines import setting_lines
 from fedjob_agent._projects.cohorts import watched_files
-from fedjob_agent._state.folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import AgentFolder, read_dispensable, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol.wire import Answer, printable
@@ -110,9 +109,7 @@ def send_test(folder: AgentFolder) -> list[str]:
 
 def _current_receipts(folder: AgentFolder, possible: set[str]) -> frozenset[str]:
     """Return the stored receipts, and drop those of settled decisions: a project may pause a second time."""
-    stored = _Sent()
-    with suppress(SettingsError):  # a damaged file costs one repeat
-        stored = read_record(folder.path / SENT_FILE, _Sent) or stored
+    stored = read_dispensable(folder.path / SENT_FILE, _Sent) or _Sent()  # a damaged file costs one repeat
     current = stored.receipts & possible
     if current != stored.receipts:
         write_record(folder.path / SENT_FILE, _Sent(receipts=current))

@@ -222,6 +222,14 @@ def read_record(file: Path, kind: type[Record]) -> Record | None:
         raise SettingsError(f"{file} is damaged; restore it, or delete it and join with a new invitation") from None
 
 
+def read_dispensable(file: Path, kind: type[Record]) -> Record | None:
+    """Read a record that the site can do without; return ``None`` also if it is damaged."""
+    try:
+        return read_record(file, kind)
+    except SettingsError:
+        return None
+
+
 def write_record(file: Path, record: BaseModel) -> None:
     """Replace a file of the folder."""
     with reporting_write_errors(file):

@@ -5,7 +5,7 @@ from typing import Final
 
 from pydantic import AwareDatetime
 
-from fedjob_agent._state.folder import AgentFolder, read_record, write_record
+from fedjob_agent._state.folder import AgentFolder, read_dispensable, write_record
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._runtime.process import utc_now
 from fedjob_protocol.wire import Answer
@@ -29,10 +29,9 @@ def note_contact(folder: AgentFolder, *, is_lost: bool) -> None:
 
 def outage_warning(folder: AgentFolder) -> str | None:
     """Return what a person has to know while the hub is away."""
-    with suppress(SettingsError):  # the next contact deletes a damaged file
-        if outage := read_record(folder.path / _FILE, _Outage):
-            return (
-                f"Warning: the agent has not reached the hub since {outage.since:%Y-%m-%d %H:%M} UTC. Your decisions "
-                "apply here at once, but the hub has not heard of later ones, and its news may be missing."
-            )
+    if outage := read_dispensable(folder.path / _FILE, _Outage):  # the next contact deletes a damaged file
+        return (
+            f"Warning: the agent has not reached the hub since {outage.since:%Y-%m-%d %H:%M} UTC. Your decisions "
+            "apply here at once, but the hub has not heard of later ones, and its news may be missing."
+        )
     return None
