@@ -26,7 +26,8 @@ from fedjob_aggregator import _writer as writer
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_aggregator._replication import follower
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._rounds.machine import Committed, Event, TaskReference
+from fedjob_aggregator._rounds.admission import TaskReference
+from fedjob_aggregator._rounds.events import Committed, Event
 from fedjob_aggregator._service import rounds
 from fedjob_aggregator._storage import checkpoints
 from fedjob_aggregator._storage.disk import Disk

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from fedjob_aggregator._rounds.machine import TaskReference
+from fedjob_aggregator._rounds.admission import TaskReference
 from fedjob_client._tasks.machine import Done, Event, Next, Task, TrainerFailed, TransferFailed, accept, advance
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.reasons import Reason

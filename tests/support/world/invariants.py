@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import numpy as np
 
-from fedjob_aggregator._rounds.machine import Claim, Evaluate, Event, Open, ReportFailure
+from fedjob_aggregator._rounds.events import Claim, Evaluate, Event, Open, ReportFailure
 from fedjob_operator._api.resolve import clients_per_round, over_select, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound

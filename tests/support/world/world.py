@@ -9,6 +9,7 @@ from typing import Any
 from unittest.mock import patch
 
 from fedjob_aggregator._rounds import machine as round_machine
+from fedjob_aggregator._rounds import transition
 from fedjob_aggregator._service import rounds as service
 from fedjob_operator import _reconcile as reconcile
 from fedjob_operator._api.resolve import has_on_demand_pods
@@ -113,7 +114,7 @@ class World:
         seed: int,
         *,
         faults: Callable[[Random], Faults] | None = None,
-        machine: Callable[..., round_machine.Step] = round_machine.step,
+        machine: Callable[..., transition.Step] = round_machine.step,
         decide_: Decide = decide,
         store: type[Store] = Store,
     ) -> None:

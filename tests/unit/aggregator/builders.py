@@ -3,7 +3,8 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from fedjob_aggregator._rounds.machine import (
+from fedjob_aggregator._rounds.admission import TaskReference
+from fedjob_aggregator._rounds.events import (
     Claim,
     Committed,
     DeadlinePassed,
@@ -16,12 +17,11 @@ from fedjob_aggregator._rounds.machine import (
     Open,
     RecordClosed,
     ReportFailure,
-    State,
-    TaskReference,
     UploadRefused,
     WriteCheckpoint,
-    step,
 )
+from fedjob_aggregator._rounds.machine import step
+from fedjob_aggregator._rounds.state import State
 from fedjob_aggregator._rounds.views import make_record
 from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._privacy.secure_api import Ready

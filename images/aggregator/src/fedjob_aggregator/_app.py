@@ -30,7 +30,7 @@ from fedjob_aggregator._members.registry import DEFAULT_MAX_PER_HOST, Registrati
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_aggregator._replication.follower import Follower, ReplicaStore, open_replica
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._sessions import TrainingDesk
 from fedjob_aggregator._storage.checkpoints import CheckpointStore
 from fedjob_aggregator._storage.staging import StagingArea

@@ -32,7 +32,8 @@ from fedjob_aggregator._aggregation.round_warnings import is_zero_total, negativ
 from fedjob_aggregator._aggregation.spooling import Spool
 from fedjob_aggregator._aggregation.strategy_loader import load_for_round
 from fedjob_aggregator._aggregation.totals import AttemptTotals
-from fedjob_aggregator._rounds.machine import AddSum, Attempt, Fold, weight
+from fedjob_aggregator._rounds.events import AddSum, Fold
+from fedjob_aggregator._rounds.state import Attempt, weight
 from fedjob_aggregator._rounds.views import make_record
 from fedjob_aggregator._storage.checkpoints import CheckpointStore, inheritable
 from fedjob_aggregator._storage.provenance_history import ProvenanceHistory

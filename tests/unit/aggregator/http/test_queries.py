@@ -4,8 +4,16 @@ import pytest
 
 from fedjob_aggregator._http.access import may
 from fedjob_aggregator._rounds.admission import Sender, admit_answer
-from fedjob_aggregator._rounds.events import AddAnswer, Join, NextQuery, OfferAnswer, Open, QueriesFailed, QueryPosed
-from fedjob_aggregator._rounds.machine import WriteCheckpoint
+from fedjob_aggregator._rounds.events import (
+    AddAnswer,
+    Join,
+    NextQuery,
+    OfferAnswer,
+    Open,
+    QueriesFailed,
+    QueryPosed,
+    WriteCheckpoint,
+)
 from fedjob_aggregator._rounds.views import current_view
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._messages.query_api import Joining

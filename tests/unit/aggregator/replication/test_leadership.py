@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._rounds.machine import State
+from fedjob_aggregator._rounds.state import State
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol.aggregator_api import Acknowledgement, Commit, Leadership, Progress
 from tests.unit.aggregator.builders import BOOT, JOB, sha

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedjob_aggregator._rounds.machine import KeepRecord, WriteCheckpoint
+from fedjob_aggregator._rounds.events import KeepRecord, WriteCheckpoint
 from fedjob_aggregator._rounds.views import current_view
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._records.round_states import RoundState

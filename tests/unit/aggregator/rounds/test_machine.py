@@ -2,7 +2,8 @@
 
 import pytest
 
-from fedjob_aggregator._rounds.machine import (
+from fedjob_aggregator._rounds.admission import admit
+from fedjob_aggregator._rounds.events import (
     CommitFailed,
     Fold,
     KeepRecord,
@@ -10,7 +11,6 @@ from fedjob_aggregator._rounds.machine import (
     StopUploads,
     SumsLost,
     WriteCheckpoint,
-    admit,
 )
 from fedjob_aggregator._rounds.views import committed_view
 from fedjob_operator._adapters.http import MAX_ANSWER_BYTES

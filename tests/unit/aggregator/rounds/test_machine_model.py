@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from fedjob_aggregator._rounds.machine import (
+from fedjob_aggregator._rounds.events import (
     AddMasked,
     CommitFailed,
     Committed,
@@ -20,12 +20,11 @@ from fedjob_aggregator._rounds.machine import (
     OfferMasked,
     RecordClosed,
     StartAttempt,
-    State,
     SumsLost,
     Unmask,
     WriteCheckpoint,
-    restored,
 )
+from fedjob_aggregator._rounds.state import State, restored
 from fedjob_protocol._codes.errors import INVALID_CONTENT, Refusal
 from fedjob_protocol._privacy.secure_api import Seeds
 from fedjob_protocol._records.round_states import TRANSITIONS, WITH_ROSTER, RoundState

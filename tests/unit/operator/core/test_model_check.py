@@ -24,8 +24,10 @@ from typing import Final
 
 import pytest
 
-from fedjob_aggregator._rounds.machine import Claim, Event, LastRound, Open, State, Step
+from fedjob_aggregator._rounds.events import Claim, Event, Open
 from fedjob_aggregator._rounds.machine import step as real_step
+from fedjob_aggregator._rounds.state import LastRound, State
+from fedjob_aggregator._rounds.transition import Step
 from fedjob_client._tasks import machine as task_machine
 from fedjob_operator._api.status_pods import Images
 from fedjob_operator._api.types import ConditionType

@@ -13,8 +13,10 @@ from typing import Final
 import pytest
 
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._rounds.machine import Claim, Event, State, Step
+from fedjob_aggregator._rounds.events import Claim, Event
 from fedjob_aggregator._rounds.machine import step as real_step
+from fedjob_aggregator._rounds.state import State
+from fedjob_aggregator._rounds.transition import Step
 from fedjob_operator._core.decide import decide
 from tests.support.builders import JobBuilder, a_job
 from tests.support.world.simulation import STANDBY_RATES, Faults, draw_faults, late_requests

@@ -13,7 +13,7 @@ import numpy as np
 
 from fedjob_aggregator._aggregation.accumulator import SMALL_MODEL_BYTES, KernelChoice
 from fedjob_aggregator._aggregation.elements import VerifiedUpload
-from fedjob_aggregator._rounds.machine import Attempt
+from fedjob_aggregator._rounds.state import Attempt
 from fedjob_protocol._numerics.accumulator import Accumulator, NumpyKernels, largest_value
 from fedjob_protocol._numerics.array_types import AnyArray, Floats, Values
 from fedjob_protocol._numerics.halves import Halves

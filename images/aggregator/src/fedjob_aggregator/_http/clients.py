@@ -14,7 +14,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from fedjob_aggregator._http.v1 import CLIENT, client_of
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._sessions import TrainingDesk
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import (

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, Response, StreamingResponse
 
 from fedjob_aggregator._aggregation.downloads import HalvedFile
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_protocol._codes import routes
 from fedjob_protocol._numerics.halves import key_of
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES

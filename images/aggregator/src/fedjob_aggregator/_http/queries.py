@@ -16,7 +16,7 @@ from starlette.responses import Response
 from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
 from fedjob_aggregator._http.v1 import MAX_CLIENT, UPLOAD_HEADERS, body_of, parse_headers
 from fedjob_aggregator._rounds.admission import Sender, TaskReference
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal

@@ -21,7 +21,7 @@ from starlette.datastructures import Headers
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response
 
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._sessions import TrainingDesk
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal

@@ -24,7 +24,7 @@ from fedjob_aggregator._aggregation.next_model import tensors_in
 from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
 from fedjob_aggregator._http.models import file_response, model_headers, model_response
 from fedjob_aggregator._http.server import BODY_EXTENSION
-from fedjob_aggregator._service import Service
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 
 from fedjob_aggregator._replication.follower import Follower, ReplicaStore
-from fedjob_aggregator._rounds.machine import State
+from fedjob_aggregator._rounds.state import State
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._records.round_states import RoundState
 from fedjob_protocol.aggregator_api import (

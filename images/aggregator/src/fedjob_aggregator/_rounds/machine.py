@@ -15,10 +15,6 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from fedjob_aggregator._rounds.admission import (
-    TaskReference,
-    admit,
-    admit_masked,
-    admit_sum,
     check_job,
     check_participant,
     check_plain,
@@ -31,10 +27,8 @@ from fedjob_aggregator._rounds.admission import (
 )
 from fedjob_aggregator._rounds.closing import abandon, close_if_due
 from fedjob_aggregator._rounds.events import (
-    AddMasked,
     AddSum,
     Claim,
-    Command,
     CommitFailed,
     Committed,
     DeadlinePassed,
@@ -48,7 +42,6 @@ from fedjob_aggregator._rounds.events import (
     MaskedAdded,
     Offer,
     OfferAnswer,
-    Offered,
     OfferMasked,
     OfferReady,
     OfferSum,
@@ -58,7 +51,6 @@ from fedjob_aggregator._rounds.events import (
     RecordClosed,
     ReportFailure,
     StartAttempt,
-    StartPhase,
     StopUploads,
     SumAdded,
     SumsLost,
@@ -70,7 +62,7 @@ from fedjob_aggregator._rounds.parties import Parties
 from fedjob_aggregator._rounds.queries import Queries
 from fedjob_aggregator._rounds.query_rules import join, offer_answer, query_computed
 from fedjob_aggregator._rounds.secure_rules import drop_out, offer_masked, offer_ready, secure_fact, unmask
-from fedjob_aggregator._rounds.state import Attempt, CloseReason, LastRound, State, restored, weight
+from fedjob_aggregator._rounds.state import Attempt, CloseReason, LastRound, State, weight
 from fedjob_aggregator._rounds.transition import Step, continue_with, with_failed
 from fedjob_protocol._codes.errors import INVALID_CONTENT, ErrorCode, Refusal, backoff_seconds
 from fedjob_protocol._codes.reasons import Reason
@@ -83,55 +75,6 @@ from fedjob_protocol.aggregator_api import (
     StorageProblem,
 )
 from fedjob_protocol.wire import MAX_MESSAGE
-
-__all__ = [
-    "FIRST_RETRY_SECONDS",
-    "KEPT_REFUSALS",
-    "LAST_RETRY_SECONDS",
-    "AddMasked",
-    "AddSum",
-    "Attempt",
-    "Claim",
-    "CloseReason",
-    "Command",
-    "CommitFailed",
-    "Committed",
-    "DeadlinePassed",
-    "Evaluate",
-    "Event",
-    "Fact",
-    "Fold",
-    "Folded",
-    "KeepRecord",
-    "LastRound",
-    "MaskedAdded",
-    "Offer",
-    "OfferMasked",
-    "OfferReady",
-    "OfferSum",
-    "Offered",
-    "Open",
-    "RecordClosed",
-    "ReportFailure",
-    "StartAttempt",
-    "StartPhase",
-    "State",
-    "Step",
-    "StopUploads",
-    "SumAdded",
-    "SumsLost",
-    "TaskReference",
-    "Unmask",
-    "UploadRefused",
-    "WriteCheckpoint",
-    "admit",
-    "admit_masked",
-    "admit_sum",
-    "check_base",
-    "restored",
-    "step",
-    "weight",
-]
 
 KEPT_REFUSALS: Final = 100
 """Refused uploads that an attempt remembers."""

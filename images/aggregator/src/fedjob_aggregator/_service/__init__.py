@@ -3,7 +3,3 @@
 Start with `rounds`. `queries` adds an algorithm's questions within a round, and `leadership` the roles of several
 aggregators. All of it runs on the event loop. This folder may import everything below `_http`, apart from `_sessions`.
 """
-
-from fedjob_aggregator._service.leadership import Service
-
-__all__ = ["Service"]

@@ -9,11 +9,8 @@ A round is acknowledged once enough aggregators hold it with the *stamp* of the 
 import asyncio
 
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._rounds.machine import (
-    Claim,
-    RecordClosed,
-    step,
-)
+from fedjob_aggregator._rounds.events import Claim, RecordClosed
+from fedjob_aggregator._rounds.machine import step
 from fedjob_aggregator._service.rounds import RoundService
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol.aggregator_api import (

@@ -9,7 +9,8 @@ term.
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from typing import Any, Final, assert_never
@@ -21,11 +22,11 @@ from fedjob_aggregator._aggregation.strategy_loader import load_for_round, sum_r
 from fedjob_aggregator._members.registry import Registrations
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_aggregator._replication.replica import Replica
-from fedjob_aggregator._rounds.events import AddAnswer, NextQuery, OfferAnswer, QueryPosed
-from fedjob_aggregator._rounds.machine import (
+from fedjob_aggregator._rounds.admission import admit, admit_masked, admit_sum
+from fedjob_aggregator._rounds.events import (
+    AddAnswer,
     AddMasked,
     AddSum,
-    Attempt,
     Claim,
     Command,
     CommitFailed,
@@ -37,29 +38,28 @@ from fedjob_aggregator._rounds.machine import (
     Folded,
     KeepRecord,
     MaskedAdded,
+    NextQuery,
     Offer,
+    OfferAnswer,
     Offered,
     OfferMasked,
     OfferReady,
     OfferSum,
     Open,
+    QueryPosed,
     RecordClosed,
     ReportFailure,
     StartAttempt,
     StartPhase,
-    State,
     StopUploads,
     SumAdded,
     SumsLost,
     Unmask,
     UploadRefused,
     WriteCheckpoint,
-    admit,
-    admit_masked,
-    admit_sum,
-    restored,
-    step,
 )
+from fedjob_aggregator._rounds.machine import step
+from fedjob_aggregator._rounds.state import Attempt, State, restored
 from fedjob_aggregator._rounds.views import committed_view, current_view, overview
 from fedjob_aggregator._service.queries import QueryDesk
 from fedjob_aggregator._storage.checkpoints import CheckpointStore
@@ -339,27 +339,21 @@ class RoundService:
         """Receive, verify and fold an update.
 
         Raises:
-            Refusal: By `machine.admit`, `UploadReceiver.receive` or `machine.step`.
+            Refusal: By `admit`, `UploadReceiver.receive` or `machine.step`.
         """
-        self.check_leads()
-        incoming = Incoming()
         admitted: Attempt | Contribution | None = None
-        self._metrics.open_uploads.inc()
-        try:
-            admitted = admit(self.state, round_number, client, headers.reference, headers.digest)
-            if isinstance(admitted, Contribution):  # the same bytes have arrived before
-                return admitted
-            update, upload = await self._receiver.receive(client, headers, admitted, body, incoming)
-            await self._fold(Offer(round=round_number, attempt=admitted.spec.attempt, update=update), upload)
-        except Refusal as refusal:
-            self._metrics.refused.labels(refusal.code).inc()
-            attempt = admitted if isinstance(admitted, Attempt) else self.state.current
-            if attempt is not None and refusal.code is not ErrorCode.WRONG_JOB:
-                self._note_refused(attempt, client, refusal, incoming.received_bytes)
-            raise
-        finally:
-            self._metrics.open_uploads.dec()
-            self._metrics.received_bytes.inc(incoming.received_bytes)
+        with self._receiving(f"update of client {client}", round_number) as incoming:
+            try:
+                admitted = admit(self.state, round_number, client, headers.reference, headers.digest)
+                if isinstance(admitted, Contribution):  # the same bytes have arrived before
+                    return admitted
+                update, upload = await self._receiver.receive(client, headers, admitted, body, incoming)
+                await self._fold(Offer(round=round_number, attempt=admitted.spec.attempt, update=update), upload)
+            except Refusal as refusal:
+                attempt = admitted if isinstance(admitted, Attempt) else self.state.current
+                if attempt is not None and refusal.code is not ErrorCode.WRONG_JOB:
+                    self._note_refused(attempt, client, refusal, incoming.received_bytes)
+                raise
         return update
 
     async def upload_sum(
@@ -368,25 +362,13 @@ class RoundService:
         """Receive, verify and add the partial sum of a host, unless one of its clients is settled.
 
         Raises:
-            Refusal: By `machine.admit_sum`, `UploadReceiver.receive_sum` or `machine.step`.
+            Refusal: By `admit_sum`, `UploadReceiver.receive_sum` or `machine.step`.
         """
-        self.check_leads()
-        incoming = Incoming()
-        self._metrics.open_uploads.inc()
-        try:
+        with self._receiving(f"sum of clients {clients[0]} to {clients[-1]}", round_number) as incoming:
             attempt = admit_sum(self.state, round_number, headers.reference)
             updates, upload = await self._receiver.receive_sum(clients, headers, attempt, body, incoming)
             offer = OfferSum(round=round_number, attempt=attempt.spec.attempt, updates=updates)
             attempt = await self._fold(offer, upload)
-        except Refusal as refusal:
-            self._metrics.refused.labels(refusal.code).inc()
-            _log.info(
-                "refused sum of clients %d to %d for round %d: %s", clients[0], clients[-1], round_number, refusal
-            )
-            raise
-        finally:
-            self._metrics.open_uploads.dec()
-            self._metrics.received_bytes.inc(incoming.received_bytes)
         reach = self.reach(clients)
         return SumReceipt(settled=tuple(sorted(client for client in attempt.settled if client in reach)))
 
@@ -418,12 +400,9 @@ class RoundService:
         """Receive and add the masked input of a party.
 
         Raises:
-            Refusal: By `machine.admit_masked`, `UploadReceiver.receive_masked` or `machine.step`.
+            Refusal: By `admit_masked`, `UploadReceiver.receive_masked` or `machine.step`.
         """
-        self.check_leads()
-        incoming = Incoming()
-        self._metrics.open_uploads.inc()
-        try:
+        with self._receiving(f"masked input of party {party}", round_number) as incoming:
             attempt = admit_masked(self.state, round_number, party, headers.reference, headers.digest)
             if attempt is not None:  # otherwise the same input has arrived before
                 upload = await self._receiver.receive_masked(party, headers, attempt, body, incoming)
@@ -431,9 +410,18 @@ class RoundService:
                 number = attempt.spec.attempt
                 offer = OfferMasked(round=round_number, attempt=number, party=party, digest=headers.digest, bytes=size)
                 await self._fold(offer, upload)
+
+    @contextmanager
+    def _receiving(self, what: str, round_number: int) -> Iterator[Incoming]:
+        """Count an upload in the metrics, and log its refusal. Only the leader takes uploads."""
+        self.check_leads()
+        incoming = Incoming()
+        self._metrics.open_uploads.inc()
+        try:
+            yield incoming
         except Refusal as refusal:
             self._metrics.refused.labels(refusal.code).inc()
-            _log.info("refused masked input of party %d for round %d: %s", party, round_number, refusal)
+            _log.info("refused %s for round %d: %s", what, round_number, refusal)
             raise
         finally:
             self._metrics.open_uploads.dec()
@@ -456,7 +444,6 @@ class RoundService:
 
     def _note_refused(self, attempt: Attempt, client: int, refusal: Refusal, received_bytes: int) -> None:
         """Record a refused upload in the attempt that it was admitted to, otherwise in the current one."""
-        _log.info("refused update of client %d for round %d: %s", client, attempt.round, refusal)
         refused = RefusedUpdate(
             client=client,
             code=refusal.code,

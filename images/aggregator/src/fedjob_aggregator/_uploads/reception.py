@@ -24,7 +24,8 @@ from pydantic import BaseModel, ConfigDict, Field, Json
 from fedjob_aggregator._aggregation.accumulator import KernelChoice
 from fedjob_aggregator._aggregation.elements import Base, MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator._aggregation.totals import masked_bytes
-from fedjob_aggregator._rounds.machine import Attempt, TaskReference, weight
+from fedjob_aggregator._rounds.admission import TaskReference
+from fedjob_aggregator._rounds.state import Attempt, weight
 from fedjob_aggregator._storage.staging import Sink, StagingArea
 from fedjob_aggregator._uploads.quantized import NarrowCheck
 from fedjob_aggregator._uploads.sums import MaskedVerifier, SumVerifier, check_digest
