@@ -20,6 +20,12 @@ MAX_WATCHED: Final = 1000
 """Files and subfolders of one folder whose changes are noticed. A folder of images may have millions."""
 
 
+def paths_of(entry: SiteData) -> list[str]:
+    """Return the paths or URLs of a data set's rows for training and for tests."""
+    parameters = entry.model_extra or {}
+    return [path for path in (entry.path, *map(parameters.get, TEST_PATHS)) if isinstance(path, str)]
+
+
 def is_absent_path(path: str | None) -> bool:
     """Return whether a policy's path names a local file or folder that cannot be reached."""
     return path is not None and _is_local(path) and file_version(Path(path)) is None
@@ -41,13 +47,11 @@ def file_version(file: Path) -> tuple[int, ...] | None:
 def data_version(policy: SitePolicy, name: str) -> str:
     """Return a digest that changes with the local files of a data set."""
     entry = policy.data.get(name, SiteData())
-    parameters = entry.model_extra or {}
-    test_paths = [parameters.get(key) for key in TEST_PATHS]
     versions: list[object] = []
     if query := query_of(entry):
         versions.append(query)
-    for path in (entry.path, *test_paths):
-        if isinstance(path, str) and _is_local(path):
+    for path in paths_of(entry):
+        if _is_local(path):
             versions += map(file_version, islice(_contents(Path(path)), MAX_WATCHED))
     return digest_of("files", versions)
 

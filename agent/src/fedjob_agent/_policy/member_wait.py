@@ -4,20 +4,13 @@ from pathlib import Path
 from typing import Final
 
 from fedjob_protocol._federation.jobs import PodWait
+from fedjob_protocol._federation.obstacles import pod_obstacle
 from fedjob_protocol._runtime.system import retry_while_busy
 from fedjob_protocol._storage.durable import write_durably
 from fedjob_protocol.wire import Answer, Line
 
 WAIT_FILE: Final = "waiting.json"
 _FOR_ROOM: Final = frozenset({PodWait.QUEUE, PodWait.GPU, PodWait.NODE})
-_AWAITED: Final = {
-    PodWait.QUEUE: "waits in the site's queue",
-    PodWait.GPU: "waits for a GPU",
-    PodWait.NODE: "waits for a node",
-    PodWait.IMAGE: "waits for its image",
-    PodWait.START: "is still starting",
-    PodWait.GPU_UNUSED: "held a GPU but computed on the CPU, and is replaced",
-}
 
 
 class MemberWait(Answer):
@@ -31,7 +24,7 @@ class MemberWait(Answer):
     def in_words(self) -> str:
         """Describe the wait for the site's people."""
         detail = f": {self.detail}" if self.detail else ""
-        return f"its training pod {_AWAITED[self.cause]}{detail}"
+        return f"{pod_obstacle(self.cause)}{detail}"
 
 
 def read_wait(job_folder: Path) -> MemberWait | None:

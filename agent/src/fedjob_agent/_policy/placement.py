@@ -10,14 +10,15 @@ from collections.abc import Collection, Iterator
 from pathlib import PurePosixPath
 from typing import Final
 
+from fedjob_agent._policy.data_files import paths_of
 from fedjob_client._datasets.database_urls import is_database_url
 from fedjob_client._policy.offers import declared_format
 from fedjob_client._policy.pod_settings import PodSettings, read_pod_settings
-from fedjob_client._policy.policy import SiteData, SitePolicy
+from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import RefusedError, SettingsError
 from fedjob_protocol._federation.bases import matching_base
 from fedjob_protocol._federation.job_scope import JobScope
-from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
+from fedjob_protocol._storage.object_urls import is_object_url
 from fedjob_protocol.config import ClientConfig, Device
 
 _DOWNLOADED: Final = ("mnist", "cifar10")
@@ -89,7 +90,7 @@ def pod_warnings(settings: PodSettings, policy: SitePolicy) -> Iterator[str]:
         if _has_remote_data(policy, name):
             yield f"{name}: a training pod cannot connect to it, so jobs with code, image or gpus are refused"
             continue
-        for path in _paths(entry):
+        for path in paths_of(entry):
             if not _is_mounted(settings, path, [name]):
                 yield f"{name}: its training pods do not mount {path}; {remedy}"
     for base in policy.bases:
@@ -133,12 +134,7 @@ def _has_remote_data(policy: SitePolicy, name: str) -> bool:
         return False
     if entry.path is None and declared_format(policy, name) in _DOWNLOADED:
         return True
-    return any(is_database_url(path) or is_object_url(path) for path in _paths(entry))
-
-
-def _paths(entry: SiteData) -> list[str]:
-    parameters = entry.model_extra or {}
-    return [path for path in (entry.path, *map(parameters.get, TEST_PATHS)) if isinstance(path, str)]
+    return any(is_database_url(path) or is_object_url(path) for path in paths_of(entry))
 
 
 def _has_remote_base(policy: SitePolicy, config: ClientConfig) -> bool:

@@ -20,7 +20,7 @@ import yaml
 from pydantic import ValidationError
 from typing_extensions import override
 
-from fedjob_agent._policy.data_files import is_absent_path
+from fedjob_agent._policy.data_files import is_absent_path, paths_of
 from fedjob_client._datasets.database_urls import is_database_url, source_problem
 from fedjob_client._datasets.parameters import read_parameters
 from fedjob_client._policy.base_list import ListedBase
@@ -236,9 +236,7 @@ def with_named_data(site: SitePolicy, paths: Mapping[str, str]) -> SitePolicy:
 
 
 def _files(entry: SiteData) -> list[Path]:
-    parameters = entry.model_extra or {}
-    paths = [entry.path, *(parameters.get(key) for key in TEST_PATHS)]
-    return [Path(path).resolve() for path in paths if isinstance(path, str)]
+    return [Path(path).resolve() for path in paths_of(entry)]
 
 
 def _share_files(first: SiteData, second: SiteData) -> bool:

@@ -46,7 +46,7 @@ from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import JobFile, Verdict
-from fedjob_protocol._federation.projects import ProjectDecision, ProjectNotice
+from fedjob_protocol._federation.projects import MAX_PROJECT_BYTES, ProjectDecision, ProjectNotice
 from fedjob_protocol._federation.site_api import AgentPoll, JobNotice, Notice
 from fedjob_protocol._messages.registration import POLL_SECONDS
 from fedjob_protocol._runtime.concurrency import cancel_all
@@ -67,7 +67,6 @@ BURST_NOTICES: Final = 100
 NEWS_SECONDS: Final = 0.05
 """The cost of a poll that ends with news of a job, in place of that second. A quick analysis takes about eight."""
 MAX_ANALYSIS_BYTES: Final = 1 << 20
-MAX_PROJECT_BYTES: Final = 1 << 20
 NO_CONTACT: Final = "no contact with the hub, retrying"
 NO_SWEEP: Final = "cannot delete unused training pods"
 
