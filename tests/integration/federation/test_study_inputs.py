@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from fedjob_agent._state.audit import ROW_COUNT, Entry
-from fedjob_agent._state.early_audit_lines import inferred_outputs
+from fedjob_agent._state.audit import ROW_COUNT, Entry, inferred_outputs
 from tests.support.federations import Consortium, confirm
 
 pytestmark = pytest.mark.slow

@@ -20,8 +20,7 @@ from fedjob_agent._approval.trial import findings
 from fedjob_agent._dialog.screen import Screen, Section, literal, section
 from fedjob_agent._policy.listed import TRUST_WARNING
 from fedjob_agent._projects.workload import cohorts_part
-from fedjob_agent._state.audit import ROW_COUNT
-from fedjob_agent._state.sent_outputs import outputs_of_job
+from fedjob_agent._state.audit import ROW_COUNT, outputs_of_job
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import ClientError

@@ -7,8 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from fedjob_agent._state.audit import ROW_COUNT, Entry
-from fedjob_agent._state.sent_outputs import outputs_of
+from fedjob_agent._state.audit import ROW_COUNT, Entry, outputs_of
 from fedjob_protocol._federation.jobs import Verdict
 from fedjob_protocol._tables.keys import name_key
 

@@ -5,7 +5,6 @@ file, under a lock. The manual explains the fields in ``docs/reference/audit-log
 """
 
 import json
-import os
 from collections.abc import Collection, Iterator
 from datetime import datetime
 from pathlib import Path
@@ -15,6 +14,7 @@ from pydantic import BaseModel, ValidationError
 
 from fedjob_client._policy.locks import appending_alone
 from fedjob_client._policy.outgoing import Proof, TaskKind
+from fedjob_protocol._storage.durable import append_line
 from fedjob_protocol.wire import Name
 
 AUDIT_FILE: Final = "audit.jsonl"
@@ -102,16 +102,9 @@ class Entry(BaseModel):
 
 def append_entry(file: Path, entry: Entry) -> None:
     """Write a line, and wait until it is on the disk; raise `OSError` if it is not."""
-    line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode() + b"\n"
+    line = json.dumps(entry.model_dump(mode="json", exclude_none=True)).encode()
     with appending_alone(file) as stream:
-        size = stream.seek(0, os.SEEK_END)
-        stream.seek(max(size - 1, 0))
-        last_byte = stream.read(1)
-        if last_byte not in {b"", b"\n"}:  # the disk was full in the middle of a line
-            line = b"\n" + line
-        stream.write(line)
-        stream.flush()
-        os.fsync(stream.fileno())
+        append_line(stream, line)
 
 
 class AuditReader:
@@ -140,3 +133,24 @@ class AuditReader:
                     continue
                 if self._job_uids is None or entry.job_uid in self._job_uids:
                     yield entry
+
+
+def outputs_of(entry: Entry) -> list[str]:
+    """Return the outputs of one message. Releases up to 0.4.0 have written no ``outputs``."""
+    return inferred_outputs(entry) if entry.outputs is None else entry.outputs
+
+
+def inferred_outputs(entry: Entry) -> list[str]:
+    """Return the one output that the copied content of a line shows: the number of rows."""
+    told = entry.told or {}
+    examples = (told.get("ready") or told).get("examples")
+    counts = set(examples.values()) if isinstance(examples, dict) else {examples}
+    counts.discard(None)
+    if entry.project:  # under masks, its messages have 1 in place of the count
+        counts.discard(1)
+    return [ROW_COUNT] if counts else []
+
+
+def outputs_of_job(log: Path, uids: Collection[str]) -> list[str]:
+    """Return each output of a job once, in the order of sending. A continued job has several ids."""
+    return list(dict.fromkeys(output for entry in AuditReader(log, uids) for output in outputs_of(entry)))

@@ -90,3 +90,12 @@ def write_durably(
         stream.writelines(parts)
     for folder in missing_folders:
         sync_folder(folder.parent)
+
+
+def append_line(stream: BinaryIO, line: bytes) -> None:
+    """Add a line to a file that is open for reading and appending, and wait until it is on the disk."""
+    stream.seek(max(stream.seek(0, os.SEEK_END) - 1, 0))
+    is_cut_off = stream.read(1) not in {b"", b"\n"}  # by a crash or a full disk
+    stream.write((b"\n" if is_cut_off else b"") + line + b"\n")
+    stream.flush()
+    os.fsync(stream.fileno())

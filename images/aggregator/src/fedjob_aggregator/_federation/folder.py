@@ -27,7 +27,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.jobs import FileInfo
-from fedjob_protocol._storage.durable import write_durably
+from fedjob_protocol._storage.durable import append_line, write_durably
 from fedjob_protocol._storage.job_folder import LOCK_FILE, LOCK_SECONDS, FolderError, _checked, with_checksum
 
 FORMAT: Final = 2
@@ -187,16 +187,10 @@ class HubFolder:
     def log(self, at: datetime, change: str, **facts: object) -> None:
         """Append a stored change to the log. The change holds even if this fails."""
         _log.info("%s: %s", change, ", ".join(f"{name} {value}" for name, value in facts.items()))
-        line = json.dumps({"at": at.isoformat(), "change": change, **facts}).encode() + b"\n"
+        line = json.dumps({"at": at.isoformat(), "change": change, **facts}).encode()
         try:
             with open(self.path / LOG_FILE, "a+b", opener=partial(os.open, mode=0o600)) as stream:
-                stream.seek(max(stream.tell() - 1, 0))
-                last_byte = stream.read(1)
-                if last_byte not in (b"", b"\n"):  # a crash has cut off the last line
-                    line = b"\n" + line
-                stream.write(line)
-                stream.flush()
-                os.fsync(stream.fileno())
+                append_line(stream, line)
         except OSError as error:
             _log.warning("cannot add that change to %s: %s", self.path / LOG_FILE, error)
 
