@@ -14,7 +14,8 @@ from starlette.types import ASGIApp
 
 from fedjob_aggregator._app import Settings, create_app, create_service
 from fedjob_aggregator._federation.settings import HubSettings
-from fedjob_aggregator._http.server import AggregatorProtocol, Encrypted
+from fedjob_aggregator._http.certificate import ServedCertificate
+from fedjob_aggregator._http.server import AggregatorProtocol, serve_encrypted
 from fedjob_aggregator._members.groups import DEFAULT_MAX_CLIENTS, Group, open_group
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_protocol._codes.errors import FedJobError, Refusal
@@ -176,18 +177,14 @@ def serve(
         leave_termination(os.environ, error.reason, str(error))
         exit_now(EXIT_FATAL)
 
-    encrypted = None
-    plain = listening
-    if settings.tls_cert is not None:
-        # The public port gets TLS. The operator runs on this machine, and gets a plain port on loopback.
-        encrypted = Encrypted(listening, settings.tls_cert, settings.tls_key or settings.tls_cert)
-        plain = listen(loopback_for(settings.host), 0)
-
+    # If the public port gets TLS, the operator, which runs on this machine, gets a plain port on loopback.
+    plain = listening if settings.tls_cert is None else listen(loopback_for(settings.host), 0)
     renewing = []  # keeps the task that reloads the certificate alive, which the event loop does not
 
     async def started() -> None:
-        if encrypted is not None:
-            renewing.append(await encrypted.serve(server))
+        if settings.tls_cert is not None:
+            certificate = ServedCertificate((settings.tls_cert, settings.tls_key or settings.tls_cert))
+            renewing.append(await serve_encrypted(server, listening, certificate))
         announce(PROGRAM, base_url(plain, has_tls=tls is not None), boot_id)
 
     async def stopping() -> None:

@@ -7,20 +7,20 @@ import ssl
 from contextlib import suppress
 
 from fedjob_aggregator._http import server
-from fedjob_aggregator._http.server import Encrypted
+from fedjob_aggregator._http.certificate import ServedCertificate
 from tests.support.certificates import make_certificate
 from tests.support.waiting import WAIT_SECONDS, async_wait_until
 
 
 async def test_a_new_certificate_is_used_without_a_restart_and_a_wrong_one_is_not(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(server, "RENEW_SECONDS", 0.01)
-    first, second, third = (make_certificate(tmp_path, name) for name in ("first", "second", "third"))
+    first, second = (make_certificate(tmp_path, name) for name in ("first", "second"))
+    third = make_certificate(tmp_path, "third", is_rsa=True)  # a context can hold one certificate of each type
     certificate, key = tmp_path / "tls.crt", tmp_path / "tls.key"
     shutil.copy(first, certificate)
     shutil.copy(first, key)
     with socket.create_server(("127.0.0.1", 0)) as listening:
-        encrypted = Encrypted(listening, certificate, key)
-        context = encrypted.context()
+        served = ServedCertificate((certificate, key))
 
         async def shown() -> str:
             return await asyncio.to_thread(ssl.get_server_certificate, listening.getsockname(), timeout=WAIT_SECONDS)
@@ -30,8 +30,8 @@ async def test_a_new_certificate_is_used_without_a_restart_and_a_wrong_one_is_no
             caplog.clear()
 
         caplog.set_level("INFO")
-        async with await asyncio.start_server(lambda _, writer: writer.close(), sock=listening, ssl=context):
-            renewing = asyncio.create_task(encrypted.renew(context))
+        async with await asyncio.start_server(lambda _, writer: writer.close(), sock=listening, ssl=served.context):
+            renewing = asyncio.create_task(server.keep_renewed(served))
             assert await shown() in first.read_text()
             shutil.copy(second, key)
             await wait_for("KEY_VALUES_MISMATCH")
@@ -43,7 +43,7 @@ async def test_a_new_certificate_is_used_without_a_restart_and_a_wrong_one_is_no
             await wait_for("No such file")
             assert await shown() in second.read_text()
             certificate.write_bytes(third.with_suffix(".crt").read_bytes())
-            await wait_for("KEY_VALUES_MISMATCH")
+            await wait_for("[SSL")
             assert await shown() in second.read_text()
             shutil.copy(third, key)
             await wait_for("was read again")

@@ -48,7 +48,7 @@ class AdminService:
         members = state.with_contacts()
         now = state.timing.wall_clock()
         shown_jobs = listed(job for job in state.jobs.values() if not job.is_deleted)
-        issues_own_certificate = self._tls is not None and self._tls.is_own
+        issues_own_certificate = self._tls is not None and self._tls.files is None
         return FederationView(
             name=identity.federation,
             id=identity.id,

@@ -9,13 +9,9 @@ A *cycle* is uvicorn's state of one request. A *reception* takes an upload's byt
 """
 
 import asyncio
-import logging
 import socket
-import ssl
 import sys
-from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Final, NoReturn
 
 import httptools
@@ -24,6 +20,7 @@ import uvicorn
 from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
+from fedjob_aggregator._http.certificate import ServedCertificate
 from fedjob_aggregator._uploads.reception import SMALL_BODY_BYTES, Reception
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._http.server import BoundedProtocol
@@ -34,8 +31,6 @@ BODY_EXTENSION: Final = "fedjob.body"
 SCRATCH_BYTES: Final = 256 << 10
 RENEW_SECONDS: Final = 60.0
 """Interval between checks whether there is a new certificate."""
-
-_log = logging.getLogger(__name__)
 
 
 class AggregatorProtocol(BoundedProtocol):
@@ -208,44 +203,22 @@ class DirectBody(asyncio.BufferedProtocol):
         self._http.resume_writing()
 
 
-@dataclass(frozen=True, slots=True)
-class Encrypted:
-    """A socket that is served with TLS, and the PEM files with its certificates and key."""
+async def serve_encrypted(
+    server: uvicorn.Server, listening: socket.socket, certificate: ServedCertificate
+) -> "asyncio.Task[NoReturn]":
+    """Add a socket with TLS to a running server; return the task that renews the certificate."""
+    loop = asyncio.get_running_loop()
+    protocol = partial(AggregatorProtocol, server.config, server.server_state, server.lifespan.state)
+    server.servers.append(await loop.create_server(protocol, sock=listening, ssl=certificate.context))
+    return loop.create_task(keep_renewed(certificate))
 
-    listening: socket.socket
-    certificate: Path
-    key: Path
 
-    def context(self) -> ssl.SSLContext:
-        """Read the files; raise `OSError` if they cannot be used."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(self.certificate, self.key)
-        return context
-
-    async def serve(self, server: uvicorn.Server) -> "asyncio.Task[NoReturn]":
-        """Add the socket to a running server; return the task that renews the certificate."""
-        context = self.context()
-        loop = asyncio.get_running_loop()
-        protocol = partial(AggregatorProtocol, server.config, server.server_state, server.lifespan.state)
-        server.servers.append(await loop.create_server(protocol, sock=self.listening, ssl=context))
-        return loop.create_task(self.renew(context))
-
-    async def renew(self, context: ssl.SSLContext) -> NoReturn:
-        """Read the files again whenever they have changed. New connections then use the new certificate."""
-        known = self._changed_at()
-        while True:
-            await asyncio.sleep(RENEW_SECONDS)
-            try:
-                if (changed := self._changed_at()) != known:
-                    self.context()  # try them first: a wrong pair would leave the context in use without a key
-                    context.load_cert_chain(self.certificate, self.key)
-                    known = changed
-                    _log.info("%s was read again", self.certificate)
-            except OSError as error:  # certificate and key may be replaced one after the other
-                _log.warning("%s cannot be used, the previous certificate stays: %s", self.certificate, error)
-
-    def _changed_at(self) -> tuple[int, int]:
-        return self.certificate.stat().st_mtime_ns, self.key.stat().st_mtime_ns
+async def keep_renewed(certificate: ServedCertificate) -> NoReturn:
+    """Read a certificate's files again whenever they have changed."""
+    while True:
+        await asyncio.sleep(RENEW_SECONDS)
+        with certificate.renewing():
+            certificate.reload()
 
 
 def max_connections() -> int:
