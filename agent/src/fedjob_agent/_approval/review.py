@@ -40,7 +40,7 @@ from fedjob_agent._policy.member_refusal import remove_refusal
 from fedjob_agent._projects.records import ProjectStore
 from fedjob_agent._projects.review import ProjectReview, lists_new_analyses
 from fedjob_agent._projects.workload import cohorts_part
-from fedjob_agent._state.folder import AgentFolder, reporting_write_errors
+from fedjob_agent._state.folder import AgentFolder, after_decision, reporting_write_errors
 from fedjob_client._policy.job_columns import column_filter
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client.errors import SettingsError
@@ -243,12 +243,10 @@ class Review:
                 step = f"; to stop its repetitions, revoke {PREFIX}{standing.id}" if standing else ""
                 raise SettingsError(ended + step)
             self._store.write(record.model_copy(update={"approvals": (), "rejection": reason}))
-            try:  # afterwards: an audit log that cannot be written must not keep a job running
+            with after_decision("the job is rejected"):
                 # With its standing approval, the same job would run under a new name.
                 revoked = standing_review.revoke(self._folder, standing.id) if standing else []
                 self._audit(record, Verdict.REJECTED, refused=reason or None)
-            except SettingsError as error:
-                raise SettingsError(f"the job is rejected, but {error}") from error
         lines = [
             title_of(record),
             "You have rejected it. The coordinator learns that, with any reason, once the agent reaches the hub.",

@@ -22,7 +22,7 @@ from fedjob_agent._approval.standing import (
 from fedjob_agent._approval.standing_limits import Limits
 from fedjob_agent._dialog.person import user_name
 from fedjob_agent._dialog.screen import Section, literal, section
-from fedjob_agent._state.folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder, after_decision
 from fedjob_client._policy.mandate import Mandate
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client.errors import SettingsError
@@ -87,10 +87,8 @@ def revoke(folder: AgentFolder, approval_id: str) -> list[str]:
     """End a standing approval."""
     if not StandingStore(folder).delete(approval_id):
         raise _unknown(folder, approval_id)
-    try:  # afterwards: an audit log that cannot be written must not keep a job running
+    with after_decision("the standing approval is revoked"):
         folder.audit("decision", standing=approval_id, analysis={"verdict": Verdict.REJECTED, "user": user_name()})
-    except SettingsError as error:
-        raise SettingsError(f"the standing approval is revoked, but {error}") from error
     return [
         f"You have revoked the standing approval {PREFIX}{approval_id}.",
         "Jobs that run under it stop here. They and later ones wait for a person.",

@@ -25,7 +25,7 @@ from fedjob_agent._projects.records import (
 from fedjob_agent._projects.verdicts import decision_on, obstacle_to_approval
 from fedjob_agent._projects.warnings import project_warnings
 from fedjob_agent._projects.workload import cohorts_part
-from fedjob_agent._state.folder import AgentFolder
+from fedjob_agent._state.folder import AgentFolder, after_decision
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.project_history import ProjectHistory
 from fedjob_client.errors import ClientError, RefusedError, SettingsError
@@ -117,7 +117,7 @@ class ProjectReview:
             if ending is None and record.approval:
                 ending = "the site has withdrawn its approval"
             self._store.write(record, rejection=rejection, ending=ending, is_freezing=False)
-        with _afterwards("the project is rejected"):
+        with after_decision("the project is rejected"):
             enforce_end(self._store, name)
             self._audit(name, record.notice.digest, Verdict.REJECTED, refused=rejection.reason or None)
         lines = [
@@ -139,7 +139,7 @@ class ProjectReview:
             if researcher not in known:
                 raise SettingsError(f"{name} has no researcher {quote(researcher)}; name one of {shortened(known, 10)}")
             self._store.write(record, barred=tuple(sorted({*record.barred, researcher})))
-        with _afterwards(f"{researcher} is barred"):
+        with after_decision(f"{researcher} is barred"):
             self._audit(name, record.notice.digest, Verdict.REJECTED, researcher=researcher, refused=reason or None)
         return [
             f"You have barred {researcher} from {name}. That person's analyses stop here, and the others' go on.",
@@ -349,12 +349,3 @@ def _awaits_person(record: ProjectRecord, reading: ProjectReading) -> bool:
 def _returning(record: ProjectRecord) -> list[str]:
     """Return the removed researchers whom an amendment lists."""
     return list(filter(record.is_removed, record.proposed.researchers)) if record.proposed else []
-
-
-@contextmanager
-def _afterwards(done: str) -> Iterator[None]:
-    """Report an error that follows a stored decision. A log that cannot be written must not keep a project running."""
-    try:
-        yield
-    except ClientError as error:
-        raise SettingsError(f"{done}, but {error}") from error

@@ -22,7 +22,7 @@ from fedjob_agent._state.audit import AUDIT_FILE, Entry, append_entry
 from fedjob_agent._state.trust import KeyRecord, KeyTrust
 from fedjob_client._policy.outgoing import TaskKind
 from fedjob_client._policy.policy import SitePolicy
-from fedjob_client.errors import SettingsError
+from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._federation.keys import HubIdentity
 from fedjob_protocol._federation.names import Label
@@ -243,3 +243,12 @@ def reporting_write_errors(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise SettingsError(f"{path} cannot be written: {error.strerror}; check its disk and permissions") from error
+
+
+@contextmanager
+def after_decision(done: str) -> Iterator[None]:
+    """Report an error that follows a stored decision. A log that cannot be written must not keep any work running."""
+    try:
+        yield
+    except ClientError as error:
+        raise SettingsError(f"{done}, but {error}") from error
