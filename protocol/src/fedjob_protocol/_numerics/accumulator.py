@@ -15,7 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_protocol._numerics import halves
-from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.array_types import Floats, Values
 from fedjob_protocol._numerics.fixed_point import divisor, factor, quantized
 from fedjob_protocol._numerics.tensors import TensorSchema
 
@@ -25,7 +25,6 @@ INFINITY_BITS: Final = 0x7F800000
 """Bits of float32 infinity; without the sign, every number that is not finite is at least this."""
 _SIGNLESS: Final = np.uint32(0x7FFFFFFF)
 
-Values = npt.NDArray[np.float32]
 Sums = npt.NDArray[np.int64]
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.array_types import Values
 
 PIECE_ELEMENTS: Final = 1 << 16
 """Elements whose squares are summed at a time."""

@@ -21,7 +21,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.tensors import DType, Header, TensorSchema, TensorSpec
 from fedjob_protocol.training import UpdateType
 

@@ -19,10 +19,7 @@ def url_parts(text: str) -> tuple[str, str, str] | None:
 def is_object_url(text: str) -> bool:
     """Return whether a text starts with the scheme of an object store."""
     parts = url_parts(text)
-    if parts is None:
-        return False
-    scheme, _, _ = parts
-    return scheme in SCHEMES
+    return parts is not None and parts[0] in SCHEMES
 
 
 def url_problem(text: str) -> str | None:

@@ -15,8 +15,7 @@ import numpy as np
 from fedjob_aggregator._aggregation.accumulator import KernelChoice
 from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._messages.partial_sums import SumEntry
-from fedjob_protocol._numerics.accumulator import Values
-from fedjob_protocol._numerics.array_types import AnyArray
+from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.quantization import is_narrow, weighted_pieces
 from fedjob_protocol._numerics.tensors import DType, Header

@@ -27,8 +27,8 @@ from fedjob_aggregator._aggregation.elements import (
 from fedjob_aggregator._aggregation.noising import add_noise
 from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._messages.partial_sums import SUM_BYTES, SUM_TYPE
-from fedjob_protocol._numerics.accumulator import Accumulator, Values
-from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.accumulator import Accumulator
+from fedjob_protocol._numerics.array_types import Floats, Values
 from fedjob_protocol._numerics.clipping import clipping, fold_scaled
 from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol._privacy.masked_arrays import unmask_array

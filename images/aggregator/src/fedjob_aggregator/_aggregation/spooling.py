@@ -15,8 +15,7 @@ import numpy as np
 
 from fedjob_aggregator._aggregation.elements import VerifiedUpload, pieces
 from fedjob_aggregator._storage.disk import read_blocks, write_all
-from fedjob_protocol._numerics.accumulator import Values
-from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.array_types import Floats, Values
 from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol._steps.lazy_arrays import BLOCK_ELEMENTS, flat_begins
 from fedjob_protocol._steps.step import wrap_errors

@@ -75,8 +75,6 @@ class Registration:
     since: datetime
     replaced: str | None = None
     """Boot id of the previous program with this identity."""
-    token: str | None = None
-    """Token of a member with a name, until a restart."""
     name: str | None = None
     token_digest: str | None = None
     """Digest of the token that it has shown. It is locked out once it would need another."""
@@ -275,7 +273,6 @@ class Registrations:
             heard=now,
             since=since,
             replaced=replaced,
-            token=None if fixed_index is None else shown,
             name=None if fixed_index is None else naming_group.name_of(fixed_index),
             token_digest=_token_digest(shown or "", request.boot_id),
         )

@@ -7,7 +7,7 @@ to multiply by these factors. The receiver of uploads calls ``header`` once, and
 from typing import Protocol
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._numerics.accumulator import Values
+from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.quantization import SCALES, is_narrow, scales_by_tensor, wide_schema, widened
 from fedjob_protocol._numerics.tensors import Header, Placement
 

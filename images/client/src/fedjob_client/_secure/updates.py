@@ -25,7 +25,8 @@ from fedjob_client._training.encoding import EncodedUpdate, arrays_of, schema_of
 from fedjob_client._training.folding import clipping_of, fold_update, largest_of
 from fedjob_client.trainer import Params
 from fedjob_protocol._messages.partial_sums import ROUNDING, SUM_TYPE
-from fedjob_protocol._numerics.accumulator import Accumulator, NumpyKernels, Sums, Values, largest_value
+from fedjob_protocol._numerics.accumulator import Accumulator, NumpyKernels, Sums, largest_value
+from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.clipping import fold_scaled
 from fedjob_protocol._numerics.fixed_point import SUM_BYTES, SUM_LIMIT, fitting
 from fedjob_protocol._numerics.sums import LARGEST, to_fixed

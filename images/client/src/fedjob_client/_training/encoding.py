@@ -20,8 +20,7 @@ import numpy as np
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Params
-from fedjob_protocol._numerics.accumulator import Values
-from fedjob_protocol._numerics.array_types import AnyArray
+from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.halves import difference, steps_of
 from fedjob_protocol._numerics.quantization import DTYPES, PIECE, Read, weighted_pieces, wide_schema
 from fedjob_protocol._numerics.tensor_description import ModelDescription

@@ -13,7 +13,8 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._training.encoding import EncodedUpdate, schema_of, weighted_values
-from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, Accumulator, NumpyKernels, Sums, Values, largest_value
+from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, Accumulator, NumpyKernels, Sums, largest_value
+from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.clipping import PIECE_ELEMENTS, clipping, fold_scaled
 from fedjob_protocol._numerics.fixed_point import factor as scale
 from fedjob_protocol._numerics.tensors import DType
