@@ -21,7 +21,6 @@ from unittest.mock import patch
 import numpy as np
 
 from fedjob_aggregator import _app as app
-from fedjob_aggregator import _service as service
 from fedjob_aggregator import _writer as writer
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_aggregator._replication import follower
@@ -29,6 +28,7 @@ from fedjob_aggregator._replication.replica import Replica
 from fedjob_aggregator._rounds.admission import TaskReference
 from fedjob_aggregator._rounds.events import Committed, Event
 from fedjob_aggregator._service import rounds
+from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._storage import checkpoints
 from fedjob_aggregator._storage.disk import Disk
 from fedjob_aggregator._uploads import reception as uploads
@@ -181,7 +181,7 @@ class SimulatedPeer:
     def close(self) -> None:
         self._resolve("closed")
 
-    def _leader(self) -> service.Service:
+    def _leader(self) -> Service:
         leader = self._network.program_at(self._url)
         if leader is None:
             raise follower.PeerError("connection refused")
@@ -201,7 +201,7 @@ def simulated_edges(network: Network) -> Iterator[None]:
         yield
 
 
-class ObservedService(service.Service):
+class ObservedService(Service):
     """Reports each event that the machine accepts, and whether it had an effect."""
 
     observe: Callable[[Event, bool], None]
