@@ -11,7 +11,7 @@ the clients, such as an evaluation. In a secure sum, each pod or member answers 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from fedjob_operator._core.state import actions
 from fedjob_operator._core.state.actions import Action, Call
@@ -31,9 +31,7 @@ from fedjob_operator._core.state.observed import (
     SharedReport,
     incarnation_of,
 )
-from fedjob_operator._ports import (
-    Answer,
-)
+from fedjob_operator._ports import Answer
 from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._federation.admin_api import FederationView, JobView
 from fedjob_protocol._messages.client_api import ClientInfo
@@ -49,8 +47,6 @@ from fedjob_protocol.aggregator_api import (
     RoundLog,
     RoundView,
 )
-
-Item = TypeVar("Item")
 
 _ROUND_CALLS = (
     actions.OpenRound,
@@ -138,7 +134,7 @@ class Observations:
             case actions.CallRoll(), _:
                 self.update(roll={**self._seen.roll, action.pod.incarnation: (action.sum, action.at)})
             case actions.CountExamples(), Counts():
-                self.update(counts=self._with_clients(self._seen.counts, action.pod, answer.clients))
+                self._learn_counts(action.pod, answer)
             case actions.AskClients(), StepView():
                 self._learn_answers(action, answer)
             case actions.AskParty(), PartyView():
@@ -199,12 +195,10 @@ class Observations:
 
         self._keep_failures(still_stands)
 
-    def _with_clients(
-        self, known: Mapping[str, Mapping[int, Item]], host: PodView, answers: Mapping[int, Item]
-    ) -> dict[str, Mapping[int, Item]]:
-        """Add a host's answers by client to the known ones, and drop those of hosts that are gone."""
-        running = {key: by_client for key, by_client in known.items() if key in self._seen.infos}
-        return running | {host.incarnation: {**running.get(host.incarnation, {}), **answers}}
+    def _learn_counts(self, host: PodView, counts: Counts) -> None:
+        """Add a host's counts to the known ones, and drop those of hosts that are gone."""
+        running = {key: by_client for key, by_client in self._seen.counts.items() if key in self._seen.infos}
+        self.update(counts=running | {host.incarnation: {**running.get(host.incarnation, {}), **counts.clients}})
 
     def _learn_answers(self, action: actions.AskClients, view: StepView) -> None:
         """Keep the answers of the clients that were asked: a member must not speak for others."""

@@ -36,7 +36,7 @@ from fedjob_operator._adapters.kube.kueue import shape_problem
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
-from fedjob_operator._adapters.kube.quotas import unmet_quota
+from fedjob_operator._adapters.kube.quotas import is_quota, unmet_quota
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
@@ -250,7 +250,7 @@ class KubePods:
             return f"{where}: {error}"
         except ApiRefusedError as error:
             # The pod is valid if one of that name exists, the quota is exhausted, or the namespace is being deleted.
-            is_valid = error.is_conflict or _is_quota(error) or _is_namespace_deleted(error)
+            is_valid = error.is_conflict or is_quota(error) or _is_namespace_deleted(error)
             return None if is_valid else with_metadata_advice(f"{where}: {error}")
         except ApiError as error:
             raise CallError(f"{where} cannot be checked: {error}") from error
@@ -325,10 +325,6 @@ class KubePods:
         return job_of(document) == self.key or (not has_owner and label(document, JOB_UID_LABEL) == self.key.uid)
 
 
-def _is_quota(error: ApiRefusedError) -> bool:
-    return error.status == 403 and "exceeded quota" in str(error)
-
-
 def _is_namespace_deleted(error: ApiRefusedError) -> bool:
     """Return whether the namespace is being deleted, and the job with it."""
     return error.status == 403 and "because it is being terminated" in str(error)
@@ -337,7 +333,7 @@ def _is_namespace_deleted(error: ApiRefusedError) -> bool:
 def _call_error(what: str, error: ApiError) -> CallError:
     code: str | None = None
     if isinstance(error, ApiRefusedError):
-        if _is_quota(error):
+        if is_quota(error):
             code = Reason.QUOTA_EXCEEDED
         elif error.status in (400, 403, 422) and not _is_namespace_deleted(error):
             code = Reason.POD_REFUSED

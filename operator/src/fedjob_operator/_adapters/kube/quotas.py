@@ -1,6 +1,6 @@
-"""Explain a ResourceQuota that demands requests or limits which the pods of a job lack.
+"""Recognise a full ResourceQuota, and explain one that demands requests or limits which the pods of a job lack.
 
-Such a quota usually refuses every role at once, and the usual repair is in the chart, not in the manifest. So the
+The latter usually refuses every role at once, and the usual repair is in the chart, not in the manifest. So the
 refusals of all roles become one message.
 """
 
@@ -9,11 +9,17 @@ from collections.abc import Iterable
 from typing import Final
 
 from fedjob_protocol._codes.errors import shortened
+from fedjob_protocol._kubernetes.errors import ApiRefusedError
 
 _REFUSAL: Final = re.compile(r"(spec\.[\w\[\]]+)[^:]*: .*failed quota: (\S+): must specify (.*)")
 """A field, and the API server's words: ``must specify limits.cpu for: client,proxy; limits.memory for: client``."""
 _LIKE_AGGREGATOR: Final = ("spec.aggregator", "spec.results")
 _MAX_ROLES: Final = 12
+
+
+def is_quota(error: ApiRefusedError) -> bool:
+    """Return whether an object is refused because a quota is used up."""
+    return error.status == 403 and "exceeded quota" in str(error)
 
 
 def unmet_quota(refusals: Iterable[str]) -> str | None:

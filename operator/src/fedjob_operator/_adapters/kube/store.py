@@ -209,7 +209,7 @@ def _is_resting(document: Document) -> bool:
 
 def parse(document: Document) -> FederatedJob:
     """Parse a resource, or raise `UnreadableJobError`."""
-    _check_size(document)
+    check_size(document)
     try:
         return FederatedJob.from_document(document)
     except ValidationError as error:
@@ -219,7 +219,8 @@ def parse(document: Document) -> FederatedJob:
         raise UnreadableJobError(message[: MAX_MESSAGE - len(more)] + more) from error
 
 
-def _check_size(document: Document) -> None:
+def check_size(document: Document) -> None:
+    """Raise `UnreadableJobError` if a spec is too large or too deep to parse."""
     spec = json.dumps(document.get("spec"), separators=(",", ":")).encode()
     if len(spec) > MAX_SPEC_BYTES:
         raise UnreadableJobError(

@@ -75,16 +75,10 @@ def reported_disagreement(context: Context, failures: Iterable[FailedClient]) ->
 
 def _announced(context: Context) -> Iterator[tuple[int, Meaning]]:
     """Yield the signatures that the ready clients and the evaluator reported when they started."""
-    pods = context.pods
-    # A pod with several clients counts once, under the index of its first.
-    ready = {index: pod for index, pod in pods.clients.items() if index == pod.index and index in pods.ready}
-    programs = sorted(ready.items())
-    if pods.evaluator and pods.evaluator.pod:
-        programs.append((EVALUATOR, pods.evaluator.pod))
-    for client, pod in programs:
+    for pod in context.pods.programs():
         info = context.seen.infos.get(pod.incarnation)
         if info and info.meaning:
-            yield client, info.meaning
+            yield pod.index if pod.role is PodRole.CLIENT else EVALUATOR, info.meaning
 
 
 def _failure(context: Context, message: str | None, reason: Reason = Reason.CLIENTS_DISAGREE) -> Step | None:

@@ -67,6 +67,13 @@ class PodPlan:
     left_out: frozenset[int] = frozenset()
     """Silent clients that the job goes on without."""
 
+    def programs(self) -> list[PodView]:
+        """Return the ready pods of clients in order, a host once, and then the evaluator's pod."""
+        pods = [pod for index, pod in self.clients.items() if index == pod.index and index in self.ready]
+        if self.evaluator and self.evaluator.pod:
+            pods.append(self.evaluator.pod)
+        return pods
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Platform:

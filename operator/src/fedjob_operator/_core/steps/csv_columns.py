@@ -112,12 +112,7 @@ def _reported(context: Context, pod: PodView) -> CsvColumns | None:
 
 def _files(context: Context) -> Iterator[tuple[PodView, str, CsvColumns]]:
     """Yield each ready client and the evaluator that have reported columns: the pod, its name, and the columns."""
-    plan = context.pods
-    # A pod with several clients has the index of its first, so this takes it once.
-    pods = [pod for index, pod in plan.clients.items() if index == pod.index and index in plan.ready]
-    if plan.evaluator and plan.evaluator.pod:
-        pods.append(plan.evaluator.pod)
-    for pod in pods:
+    for pod in context.pods.programs():
         columns = _reported(context, pod)
         if columns and columns.count:
             name = site_name(context.job, pod.index) if pod.role is PodRole.CLIENT else "the evaluator"

@@ -25,9 +25,7 @@ from fedjob_protocol._privacy.credentials import range_name
 
 
 def _sharing_groups(context: Context) -> list[tuple[LayoutEntry, ClientGroup]]:
-    """Return the stateless groups with several workers; none if the aggregator is of a release without guests."""
-    if context.state is None:
-        return []
+    """Return the stateless groups with several workers."""
     packed = ((entry, group) for entry, group in groups_of(context.job) if 1 < clients_per_pod(group) < entry.count)
     return [(entry, group) for entry, group in packed if is_stateless(context.spec, group)]
 
