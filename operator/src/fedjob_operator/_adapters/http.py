@@ -94,27 +94,30 @@ class HttpPrograms:
         return RoundLog(rounds=[view.record] if view.record else [], more=True)
 
     async def _call(self, action: AnyCall, request: _HttpCall) -> Message:
-        url = f"{action.pod.url}{request.path}"
         # Calls to aggregators never wait: they are few, and the job cannot do without them.
         share = None if action.pod.role is PodRole.AGGREGATOR else self.share
         async with share.connection() if share else nullcontext():
-            raw = await send_request(
-                self.session,
-                request.method,
-                url,
-                token=credential(self.job_key, action.holder),
-                authority=self._authority if url.startswith("https://") else None,
-                via=self.via,
-                body=None if request.body is None else request.body.model_dump_json(by_alias=True),
-                wait=request.wait,
-                most=_max_bytes(request),
-            )
+            raw = await self._send(action, request)
         try:
             return request.answer.model_validate_json(raw)
         except ValidationError as error:
             first = error.errors()[0]
             problem = f"the answer is not a valid {request.answer.__name__}: {path_of(first['loc'])}: {first['msg']}"
-            raise CallError(f"{request.method} {url}: {problem}") from error
+            raise CallError(f"{request.method} {action.pod.url}{request.path}: {problem}") from error
+
+    async def _send(self, action: AnyCall, request: _HttpCall) -> bytes:
+        url = f"{action.pod.url}{request.path}"
+        return await send_request(
+            self.session,
+            request.method,
+            url,
+            token=credential(self.job_key, action.holder),
+            authority=self._authority if url.startswith("https://") else None,
+            via=self.via,
+            body=None if request.body is None else request.body.model_dump_json(by_alias=True),
+            wait=request.wait,
+            most=_max_bytes(request),
+        )
 
     @cached_property
     def _authority(self) -> str:

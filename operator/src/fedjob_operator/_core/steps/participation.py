@@ -89,7 +89,7 @@ def with_participation(context: Context, status: FederatedJobStatus, record: Rou
         tally.selected[client] += 1
         tally.missed[client] += client in missed
     rare = _rarely_counted(tally, is_race=over_select(spec) > 0)
-    first_round = next((warning.round for warning in status.warnings or () if warning.reason == RARELY_COUNTED), None)
+    first_round = next((known.round for known in status.warnings or () if known.reason == RARELY_COUNTED), record.round)
     status = with_warning(status, RARELY_COUNTED, _message(context, tally, rare) if rare else None, first_round)
     return status.model_copy(update={"participation": tally.encoded()})
 

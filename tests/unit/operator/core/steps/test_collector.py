@@ -37,9 +37,11 @@ class Surveyed(HttpPrograms):
     async def _send(self, action, request):
         self.paths.append(request.path.partition("?")[0])
         body = request.body.model_dump_json(by_alias=True) if request.body else ""
-        return *await call(
+        status, answer = await call(
             self.clients[action.pod.index], MemberRequest(id="1", method=request.method, path=request.path, body=body)
-        ), {}
+        )
+        assert status < 300, answer
+        return answer
 
     async def survey(self, crash_at=None):
         """Make one call per pass, until round 0 opens."""
