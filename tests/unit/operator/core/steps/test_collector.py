@@ -107,7 +107,7 @@ async def test_an_error_of_the_comparison_fails_the_job(tmp_path, monkeypatch):
 async def test_sites_answer_one_set_of_pooled_figures_in_a_job(tmp_path, monkeypatch):
     async with surveyed(tmp_path, MASKED) as operator:
         await operator.survey()
-        monkeypatch.setattr("fedjob_workloads._tables.survey.flags.level_rows", lambda _: {"east": 7})
+        monkeypatch.setattr("fedjob_workloads._tables.survey.rules.level_rows", lambda _: {"east": 7})
         forgetful = SecureSum(purpose="Survey", round=0, attempt=9)  # otherwise the operator itself refuses
         status = operator.job.status.model_copy(update={"secure_sum": forgetful})
         operator.job = operator.job.model_copy(update={"status": status})
