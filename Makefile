@@ -30,9 +30,9 @@ REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analy
 # The search for patients in the totals of each method.
 PATIENT_SEARCH := $(addprefix tests/integration/disclosure/test_plans.py::test_,no_combination_of_a_methods_totals_shows_fewer_than_five_patients \
   leaving_out_each_site_shows_no_patient similar_stated_coefficients_show_patients_only_in_groups_of_risk sums_by_time_on_a_grid_show_no_patient)
-REFUSAL_TESTS := $(addprefix tests/unit/client/,federation policy) tests/integration/agent/test_running.py \
+REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
   $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) $(PATIENT_SEARCH)
-LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets client/tables operator/adapters/kube repo/test_library_internals.py) \
+LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets workloads/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
 COMPILERS := .cache/image-client-cuda .cache/cuda13
@@ -209,7 +209,7 @@ test-accountant: $(VENV)/.dev .cache/references/.installed
 	$(BIN)/python -m pytest tests/references $(ARGS)
 
 test-public: $(VENV)/.dev
-	$(PYTEST) -m "public$(if $(QUICK), and not slow)" tests/unit/client/tables tests/integration $(ARGS)
+	$(PYTEST) -m "public$(if $(QUICK), and not slow)" tests/unit/workloads/tables tests/integration $(ARGS)
 
 test-stores: $(VENV)/.dev $(WEED)
 	WEED="$(abspath $(WEED))" $(BIN)/python -m pytest tests/stores $(ARGS)

@@ -33,8 +33,8 @@ from fedjob_workloads._tables.drafting.federation.draft import draft_from
 from fedjob_workloads._tables.drafting.federation.project_draft import draft_in_project, draft_request
 from tests.support.parties import Member
 from tests.support.queries import Medians
-from tests.unit.client.federation.approval.hospital import SITES, an_analysis
-from tests.unit.client.federation.projects.site import PASS, ProjectSite, a_project
+from tests.unit.agent.approval.hospital import SITES, an_analysis
+from tests.unit.agent.projects.site import PASS, ProjectSite, a_project
 from tests.unit.client.policy import strict_member
 
 OFFER = {

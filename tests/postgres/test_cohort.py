@@ -11,7 +11,7 @@ from fedjob_workloads._tables.reading.frozen import load_cohort
 from tests.support.heart_analyses import assert_same_estimates, estimates_of
 from tests.support.postgres import PASSWORD, running_postgres
 from tests.support.projects import served_project
-from tests.unit.client.cohort.clinic import patients
+from tests.unit.workloads.tables.cohort.clinic import patients
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -7,8 +7,8 @@ from fedjob_client._datasets.downloads import local_table
 from fedjob_client.errors import DataError, StoreUnreachableError
 from tests.support.postgres import running_postgres
 from tests.support.tcp_ports import free_port
-from tests.unit.client.cohort.clinic import Clinic, patients
-from tests.unit.client.cohort.test_queries import (  # noqa: F401 - they run with this module's database
+from tests.unit.workloads.tables.cohort.clinic import Clinic, patients
+from tests.unit.workloads.tables.cohort.test_queries import (  # noqa: F401 - they run with this module's database
     ALL,
     assert_old_cohort_goes_on,
     columns_of,

@@ -14,7 +14,7 @@ from tests.support.repository import ROOT
 from tests.support.tcp_ports import free_port
 from tests.support.tunnels import tunnelling_proxy
 from tests.support.waiting import wait_until
-from tests.unit.client.federation.page.test_server import get, post, version
+from tests.unit.agent.page.test_server import get, post, version
 from tests.wine.windows import Windows, windows_path
 
 

@@ -1,7 +1,7 @@
 """The steward's page asks for the same consent as `confirm`."""
 
 from fedjob_agent._page.running import page_url, serving_steward
-from tests.unit.client.federation.page.test_server import get, post
+from tests.unit.agent.page.test_server import get, post
 
 
 def test_two_sites_do_without_secure_aggregation_only_after_a_tick(hub):

@@ -14,8 +14,8 @@ from fedjob_client._policy.project_history import ProjectHistory
 from tests.integration.federation.jobs import training
 from tests.support.federations import CLIENT, Daemon
 from tests.support.runs import fedjob
-from tests.unit.client.federation.approval.hospital import a_study, an_analysis
-from tests.unit.client.federation.projects.site import NAME, ProjectSite, a_project
+from tests.unit.agent.approval.hospital import a_study, an_analysis
+from tests.unit.agent.projects.site import NAME, ProjectSite, a_project
 
 pytestmark = [pytest.mark.cold, pytest.mark.skipif(sys.platform == "win32", reason="needs a named pipe")]
 

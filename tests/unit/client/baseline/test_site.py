@@ -7,8 +7,8 @@ from fedjob_agent._approval.description import _sent
 from fedjob_client._policy.admission import permitted
 from fedjob_client._policy.policy import NO_SITE, SiteFile
 from fedjob_client.errors import RefusedError
+from tests.unit.agent.approval.hospital import an_analysis
 from tests.unit.client.builders import a_config
-from tests.unit.client.federation.approval.hospital import an_analysis
 
 POLICY = {"trainers": ["builtin:softmax"], "data": {"digits": {}}}
 JOB = a_config(baseline={})

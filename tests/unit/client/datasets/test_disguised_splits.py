@@ -12,7 +12,7 @@ from fedjob_workloads._tables.reading.split_codes import CODED_AT_MEMBER, guesse
 from tests.support.example_sites import alone, client, folders, picture, refusal, surveyed
 from tests.support.visits import visits
 from tests.unit.client.datasets.test_texts import offered, written
-from tests.unit.client.tables import test_held_out_patients as tables
+from tests.unit.workloads.tables import test_held_out_patients as tables
 
 CODED = pytest.mark.parametrize(
     ("title", "codes"),

@@ -5,7 +5,7 @@ import pytest
 
 from fedjob_client._policy.admission import permitted
 from fedjob_client.errors import ColumnError, RefusedError
-from tests.unit.client.federation.offer.test_draft import Drafted
+from tests.unit.agent.offer.test_draft import Drafted
 from tests.unit.client.policy.example_member import NOTES, ExampleMember, tuning
 from tests.unit.client.policy.strict_member import ACCEPTED, Member, study, training
 

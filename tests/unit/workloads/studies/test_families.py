@@ -13,9 +13,9 @@ from fedjob_protocol.declaration import Link, NoParameters, StudyMethod
 from fedjob_workloads._studies.algorithm import Study
 from fedjob_workloads._studies.new_rows.reading import predict_table, read_inputs
 from fedjob_workloads._studies.schemas.equation import stored_equation
-from tests.unit.client.tables.test_families import Exponential
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import studied, trial
+from tests.unit.workloads.tables.test_families import Exponential
 
 TABLE = trial()
 FORMULA = "crp ~ arm + age"

@@ -20,8 +20,8 @@ from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.simulated_sites import table_trainers
 from fedjob_workloads._tables.survey.pooling import pool
 from tests.unit.client.policy import strict_member
-from tests.unit.client.tables.test_codes import MASKS
-from tests.unit.client.tables.test_statistics import result_of
+from tests.unit.workloads.tables.test_codes import MASKS
+from tests.unit.workloads.tables.test_statistics import result_of
 
 ROW = np.arange(160)
 AGE = "I((seen - born)/365.25)"

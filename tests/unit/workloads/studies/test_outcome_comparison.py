@@ -18,10 +18,10 @@ from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.checks.simulated_sites import table_trainers
 from tests.support.disclosure.project import LocalProject
 from tests.unit.client.policy import strict_member
-from tests.unit.client.tables.test_codes import MASKS
-from tests.unit.client.tables.test_statistics import result_of
 from tests.unit.workloads.studies.papers import paper
 from tests.unit.workloads.studies.trials import studied
+from tests.unit.workloads.tables.test_codes import MASKS
+from tests.unit.workloads.tables.test_statistics import result_of
 
 LIMITS = pytest.mark.parametrize("limits", [OWN_CLIENT, Disclosure(allow_event_times=True)], ids=["own", "members"])
 COMPETING = {"formula": "Surv(days, cause) ~ treated", "positive": ["relapse"], "competing": ["death"]}

@@ -16,10 +16,10 @@ from fedjob_workloads._studies.schemas.result import all_warnings
 from fedjob_workloads._tables.api.arguments import split_parameters
 from tests.contract.subjects import SUBJECTS
 from tests.support.cohorts import cohorts
-from tests.unit.client.tables.test_codes import MASKS
 from tests.unit.workloads.studies.papers import stored_study
 from tests.unit.workloads.studies.test_inputs import AGE, clinic, compared, in_first
 from tests.unit.workloads.studies.trials import effects, studied, trial
+from tests.unit.workloads.tables.test_codes import MASKS
 
 SURVIVAL = {"formula": "Surv(years, ill) ~ arm", "positive": [1], "timeGrid": 0.5, "by": "arm", "robust": True}
 

@@ -8,7 +8,7 @@ from fedjob_client.errors import DataError
 from fedjob_client.testing import simulate
 from fedjob_protocol.algorithms import AlgorithmError
 from fedjob_workloads._studies.algorithm import Study
-from tests.unit.client.tables.test_codes import MASKS, ROW, assert_warns, patients, surveyed
+from tests.unit.workloads.tables.test_codes import MASKS, ROW, assert_warns, patients, surveyed
 
 EMPTY = [None] * len(ROW)
 

@@ -12,7 +12,7 @@ from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_workloads._tables.checks.local_survey import survey_here
 from fedjob_workloads._tables.offering.draft import draft_policy
-from tests.unit.client.federation.approval.hospital import SECURE, Hospital, an_analysis
+from tests.unit.agent.approval.hospital import SECURE, Hospital, an_analysis
 from tests.unit.client.policy.strict_member import ACCEPTED, SMALL, Member, patients, training
 from tests.unit.client.policy.test_site import wanted
 
