@@ -24,7 +24,7 @@ from tests.unit.agent.approval.hospital import SECURE, an_analysis
 from tests.unit.client.builders import a_config
 from tests.unit.client.policy.strict_member import Member
 
-MANIFESTS = sorted((Path(__file__).parents[4] / "data/manifests/valid").glob("*.yaml"))
+MANIFESTS = sorted((Path(__file__).parents[3] / "data/manifests/valid").glob("*.yaml"))
 TEXT = 'x"\nWith whom'
 FULL = an_analysis(
     algorithm={"name": "FedNova"},

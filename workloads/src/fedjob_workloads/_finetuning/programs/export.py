@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 from fedjob_client._program.service import load_job
+from fedjob_client._training.wrappers import inner_trainer
 from fedjob_client.errors import ClientError, ModelError
 from fedjob_client.settings import Settings
 from fedjob_protocol.config import ClientConfig
@@ -31,7 +32,7 @@ def export(request: ExportRequest, folder: Path) -> None:
     if trainer is None or model is None or model.preparation is None:
         raise ModelError("the checkpoint does not list its classes; pull it in another format")
     trainer.prepare(model.preparation)  # loads the base, with an output for each of the checkpoint's classes
-    trainer.save_pretrained(model.params, folder, request.classes or None)
+    inner_trainer(trainer).save_pretrained(model.params, folder, request.classes or None)
 
 
 def main() -> None:
