@@ -10,7 +10,6 @@ import pytest
 from fedjob_client._command import command_line, main, with_environment
 from fedjob_client.errors import SettingsError
 from fedjob_client.settings import Settings
-from fedjob_protocol._registry.agent import NO_AGENT
 from fedjob_protocol._runtime.process import EXIT_USAGE
 from tests.integration.client_support import a_config
 
@@ -51,7 +50,8 @@ def test_a_missing_agent_is_named(words, monkeypatch, capsys):
     assert command_line(["--port", "8001"], {}) is main
     with pytest.raises(SystemExit, match=str(EXIT_USAGE)):
         command_line(words, {})
-    assert capsys.readouterr().err == f"fedjob-client: {NO_AGENT}\n"
+    message = "the site's agent is not installed; for this command, reinstall fedjob-client or fedjob"
+    assert capsys.readouterr().err == f"fedjob-client: {message}\n"
 
 
 def test_a_member_takes_no_job_from_its_environment(monkeypatch):

@@ -8,7 +8,7 @@ import math
 from collections.abc import Iterator
 from contextlib import suppress
 
-from fedjob_client._lifecycle.workload import data_part
+from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client._training.simulation import run_rounds
 from fedjob_client._training.training import checked_params
 from fedjob_client._training.wrappers import table_of
@@ -21,7 +21,6 @@ from fedjob_protocol._steps.loading import load
 from fedjob_protocol._steps.query_format import count_of
 from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.algorithms import AlgorithmError, Channel, Each, Query, State
 from fedjob_protocol.config import ClientConfig
 
@@ -34,7 +33,7 @@ def channel_lines(config: ClientConfig, trainer: Trainer) -> Iterator[str]:
     title = f"{name}'s {content}"
     table = table_of(trainer)
     if table is not None:
-        _, preparation = data_part(TABLE).survey({"this site": table})
+        _, preparation = tables_part().survey({"this site": table})
         if preparation is None:
             yield f"{title}; their list depends on the tables of the other sites"
             return

@@ -50,11 +50,11 @@ class WorkloadGuard(RowGuard):
 
     def name_columns(self, subject: dict[str, Any], asked: ClientConfig, table: SurveyedTrainer) -> None:
         """Write the columns and the outcome of an accepted job into the ``subject`` of its audit lines."""
-        raise NotImplementedError
+        raise lacking_tables("data", "name the columns of a job")
 
     def passed_outputs(self, table: SurveyedTrainer, about: Outgoing) -> Iterable[str] | None:
         """Return the kinds of sums in a message, if the job's workload has recorded them."""
-        raise NotImplementedError
+        return None
 
     def check_unloaded(self, site: SitePolicy, config: ClientConfig, state: Callable[[], Path]) -> list[str] | None:
         """Return the site's values for ``check`` without loading the job, or ``None`` to have it loaded."""

@@ -46,7 +46,7 @@ class WorkloadPredict:
         self, report: Mapping[str, Any], files: Mapping[str, bytes], parameters: Mapping[str, Any], site: str
     ) -> PredictedColumns:
         """Predict from a report's JSON for a file, read with the policy's data ``parameters``; raise `ClientError`."""
-        raise NotImplementedError
+        raise SettingsError("the job's report has no model to apply; ask the coordinator for the model")
 
     def check_has_model(self, report: Path) -> None:
         """Raise `SettingsError` if the workload's jobs give no model, but only the ``report``."""

@@ -11,11 +11,10 @@ from tempfile import TemporaryDirectory
 from typing import Any, cast
 
 from fedjob_client._datasets.disclosure import OWN_CLIENT, Disclosure
-from fedjob_client._lifecycle.workload import data_part
+from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client._training.simulation import Simulation, has_ended, run_rounds
 from fedjob_client.errors import DataError, RefusedError, SettingsError, TrainerError
 from fedjob_protocol._steps.averaging import as_algorithm
-from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, DisclosureError
 from fedjob_protocol.strategies._fedavg import FedProx
@@ -83,7 +82,7 @@ def simulate(  # noqa: PLR0913 - the fields of a manifest
         with TemporaryDirectory(prefix="fedjob-tables-") as folder:
             if are_tables:
                 limits = OWN_CLIENT if statistics is None else Disclosure.model_validate(statistics)
-                tables = data_part(TABLE)
+                tables = tables_part()
                 named = tables.simulated_sites(algorithm, named, model, parameters or {}, limits, Path(folder))
                 survey, preparation = tables.survey(named)
                 if preparation is None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from fedjob_protocol._federation.catalogue import OfferedColumn
 from fedjob_protocol._federation.units import Columns
+from fedjob_protocol._registry.builtin import WORKLOAD_OF_ALGORITHM
 from fedjob_protocol._registry.workloads import MissingWorkloadError, part_of_job, part_of_tables
 from fedjob_protocol.declaration import STUDY
 
@@ -59,13 +60,13 @@ class WorkloadAnalyses:
 
     def study(self, parameters: Mapping[str, Any]) -> ListedStudy:
         """Return the study of a job; raise `ValueError` if its parameters are invalid."""
-        raise NotImplementedError
+        raise ValueError(str(MissingWorkloadError(WORKLOAD_OF_ALGORITHM[STUDY])))
 
     def listed_study(
         self, settings: Mapping[str, Any], columns: Collection[str] | None, derived: Mapping[str, str]
     ) -> ListedStudy:
         """Return the study of an entry, given its project's columns and derived columns; raise `ValueError`."""
-        raise NotImplementedError
+        raise ValueError(str(MissingWorkloadError(WORKLOAD_OF_ALGORITHM[STUDY])))
 
     def covers(self, listed: "Analysis", asked: "Analysis", sample: Sample) -> bool:
         """Return whether a job that asks for one analysis sends nothing that the listed one would not."""
@@ -93,8 +94,8 @@ def table_analyses() -> WorkloadAnalyses:
 
 
 def study_analyses() -> WorkloadAnalyses:
-    """Return the part that knows formulas, or raise `ValueError`: without it, no study is valid."""
+    """Return the part that knows formulas, or else the defaults, for which no study is valid."""
     try:
         return part_of_job("analyses", WorkloadAnalyses, None, STUDY)
-    except MissingWorkloadError as error:
-        raise ValueError(str(error)) from None
+    except MissingWorkloadError:
+        return WorkloadAnalyses()

@@ -5,7 +5,8 @@ from typing import Final
 
 AGENT_COMMANDS: Final = "fedjob_agent._commands.program:main"
 """The command line of ``fedjob-client`` at a site."""
-NO_AGENT: Final = "--server-url and the commands of a site need the package fedjob-agent, which is not installed"
+NO_AGENT: Final = "the site's agent is not installed; for this command, reinstall fedjob-client or fedjob"
+"""The agent has no distribution of its own: both of these contain it."""
 
 
 def has_agent() -> bool:

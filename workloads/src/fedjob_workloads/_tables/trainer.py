@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from fedjob_client._datasets.disclosure import Disclosure
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
-from fedjob_client._lifecycle.workload import WorkloadTrainer
+from fedjob_client._lifecycle.workload import TablesPart
 from fedjob_client._training.surveyed import SurveyedTrainer
 from fedjob_client.errors import RefusedError
 from fedjob_client.trainer import Array, ClientContext, Trainer
@@ -29,7 +29,7 @@ from fedjob_workloads._tables.site.trainer import TableTrainer
 from fedjob_workloads._tables.site.without_pandas import hide_pandas
 
 
-class DataSetsPart(WorkloadTrainer):
+class DataSetsPart(TablesPart):
     """The part ``trainer`` of the data sets ``table``, ``images`` and ``texts``."""
 
     @override

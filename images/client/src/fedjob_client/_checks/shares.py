@@ -10,17 +10,17 @@ import numpy as np
 
 from fedjob_client._datasets.registry import load_dataset
 from fedjob_client._datasets.shared import SharedData
-from fedjob_client._lifecycle.workload import data_part
+from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client.errors import ClientError
 from fedjob_protocol._messages.client_api import ClientShare, Survey, SurveyRequest
-from fedjob_protocol._tables.summary import SURVEYED, TABLE
+from fedjob_protocol._tables.summary import SURVEYED
 
 
 def survey(request: SurveyRequest) -> Survey:
     """Count the training examples of every client by class. A divided data set is read only once."""
     shared = SharedData()
     has_tables = any(client.data.name in SURVEYED for client in request.clients)
-    tables = data_part(TABLE).training_labels(request) if has_tables else {}
+    tables = tables_part().training_labels(request) if has_tables else {}
     shares: list[ClientShare] = []
     for client in request.clients:
         data = client.data

@@ -27,7 +27,7 @@ from fedjob_client._lifecycle.loader import own_modules
 from fedjob_client._lifecycle.model_signature import check_adapter
 from fedjob_client._lifecycle.module_state import WatchedTraining, check_globals, watching_globals
 from fedjob_client._lifecycle.pickling import dumps, loads
-from fedjob_client._lifecycle.workload import data_part
+from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tasks.training_checks import check_scales, check_training
@@ -49,7 +49,6 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._messages.trial import TrialOptions
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import TABLE
 from fedjob_protocol.aggregator_api import StrategySettings
 from fedjob_protocol.config import ClientConfig
 from fedjob_protocol.training import TrainingConfig
@@ -193,7 +192,7 @@ def _survey(job: Loaded) -> Preparation | None:
     if job.table is None:
         return None
     job.table.begin_trial()
-    survey, preparation = data_part(TABLE).survey({job.config.group: job.table})
+    survey, preparation = tables_part().survey({job.config.group: job.table})
     for line in (*survey.notes, *survey.warnings):
         print(f"note: {line}")
     if preparation is None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from fedjob_client.data.dataset import Array, Dataset
-from fedjob_protocol._registry.workloads import all_parts
+from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol._tables.csv_columns import CSV, CsvColumns, places_of
 from fedjob_protocol.config import ClientConfig, DataConfig
 
@@ -55,13 +55,13 @@ class ColumnOrder(ABC):
 class WorkloadColumns:
     """The part ``columns`` of a workload."""
 
-    def first_order(self, config: ClientConfig) -> ColumnOrder:
-        """Return the order that a client starts with. Called on the main thread."""
-        raise NotImplementedError
+    def first_order(self, config: ClientConfig) -> ColumnOrder | None:  # noqa: ARG002 - workloads need it
+        """Return the order that a client starts with, if it can read named columns. Called on the main thread."""
+        return None
 
 
 def column_order(config: ClientConfig) -> ColumnOrder | None:
     """Return a client's first order; ``None`` unless it has ``csv`` data or serves a model of them."""
     if config.data.name != CSV and config.columns is None:
         return None
-    return next((part.first_order(config) for part in all_parts("columns", WorkloadColumns)), None)
+    return part_of_tables("columns", WorkloadColumns).first_order(config)

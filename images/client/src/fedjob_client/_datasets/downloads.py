@@ -20,11 +20,11 @@ from fedjob_client._datasets.database_urls import RESULT_SUFFIX, untyped_twin
 from fedjob_client._datasets.offer import OfferedData
 from fedjob_client._datasets.scratch import Scratch
 from fedjob_client.errors import DOWNLOAD_ORIGINS, DataError, StoreUnreachableError
-from fedjob_protocol._registry.workloads import all_parts, part_of_data
+from fedjob_protocol._registry.workloads import MissingWorkloadError, all_parts, part_of_tables
 from fedjob_protocol._storage.object_errors import Failure, ObjectError
 from fedjob_protocol._storage.object_store import Remote
 from fedjob_protocol._storage.object_urls import TEST_PATHS, is_object_url
-from fedjob_protocol._tables.summary import IMAGES, TABLE
+from fedjob_protocol._tables.summary import IMAGES
 from fedjob_protocol.config import DataConfig
 
 PARALLEL_FILES: Final = 8
@@ -43,9 +43,9 @@ class WorkloadFiles:
         """Return the paths or URLs at which a further part of a file may be, by preference."""
         return []
 
-    def export_query(self, database: str, query: str, file: Path, twin: Path) -> None:
+    def export_query(self, database: str, query: str, file: Path, twin: Path) -> None:  # noqa: ARG002 - as above
         """Write the result of a query, and its `untyped_twin`; raise `DataError` or `StoreUnreachableError`."""
-        raise NotImplementedError
+        raise DataError(f"the query cannot be run, since {MissingWorkloadError('tables')}")
 
 
 def companions(location: str) -> list[str]:
@@ -73,7 +73,7 @@ def local_table(location: str, query: str | None) -> str:
     database = local_copy(location)
     if query is None:
         return database
-    tables = part_of_data("files", WorkloadFiles, TABLE)
+    tables = part_of_tables("files", WorkloadFiles)
     name = hashlib.sha256(f"{location}\0{query}".encode()).hexdigest()
     try:
         with _lock:

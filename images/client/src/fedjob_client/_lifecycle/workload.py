@@ -5,6 +5,7 @@ model answers `factory`, and that of the data set answers the rest.
 """
 
 # ruff: noqa: ARG002 - the defaults ignore arguments that workloads need
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from fedjob_client.trainer import Array, ClientContext, Trainer, TrainerFactory
 from fedjob_protocol._messages.client_api import SurveyRequest
 from fedjob_protocol._registry.workloads import MissingWorkloadError, part_of_job
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol._tables.summary import TableSurvey
+from fedjob_protocol._tables.summary import TABLE, TableSurvey
 from fedjob_protocol.algorithms import Algorithm
 from fedjob_protocol.config import ClientConfig
 
@@ -47,10 +48,15 @@ class WorkloadTrainer:
         """Return the trainer that answers the survey of a data set, and then calls ``make``; raise `ClientError`."""
         raise DataError(f"data {data_set}: has no data check, but the trainer needs one; use another data set")
 
+
+class TablesPart(WorkloadTrainer, ABC):
+    """The part of the data set ``table``, which also serves the commands that read tables without a job."""
+
+    @abstractmethod
     def survey(self, trainers: Mapping[str, Any]) -> tuple[TableSurvey, Preparation | None]:
         """Survey this part's trainers in one process, by site, and prepare them unless there are errors."""
-        raise NotImplementedError
 
+    @abstractmethod
     def simulated_sites(
         self,
         algorithm: Algorithm,
@@ -61,11 +67,10 @@ class WorkloadTrainer:
         folder: Path,
     ) -> dict[str, SurveyedTrainer]:
         """Return a trainer for the data of each site of `simulate`. It may write files to ``folder``."""
-        raise NotImplementedError
 
+    @abstractmethod
     def training_labels(self, request: SurveyRequest) -> dict[int, tuple[Array, int | None]]:
         """For `fedjob partition`: by client with surveyed data, return its labels and the job's number of classes."""
-        raise NotImplementedError
 
 
 def built_in_factory(config: ClientConfig) -> TrainerFactory:
@@ -78,8 +83,15 @@ def data_part(data_set: str) -> WorkloadTrainer:
     return _part(data=data_set)
 
 
+def tables_part() -> TablesPart:
+    """Return the part of tables; raise `SettingsError` if they are not installed."""
+    part = data_part(TABLE)
+    assert isinstance(part, TablesPart)
+    return part
+
+
 def installed_data_part(data_set: str) -> WorkloadTrainer:
-    """Return the same, or else the defaults: a custom trainer may read its own files under any name."""
+    """Return `data_part`, or else the defaults: a custom trainer may read its own files under any name."""
     try:
         return data_part(data_set)
     except SettingsError:

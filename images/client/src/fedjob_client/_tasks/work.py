@@ -63,9 +63,9 @@ class Work(ABC):
     def compute(self, job: Loaded, task: StepTask, model: LoadedModel | None) -> Any:
         """Return the answer of one client."""
 
-    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:
+    def respondent(self, job: Loaded, task: StepTask, model: LoadedModel) -> Respondent:  # noqa: ARG002 - for rounds
         """Prepare one client for queries, which only a round has."""
-        raise NotImplementedError
+        raise RefusedError(f"{self.title}: only a round has queries")
 
 
 class RoundWork(Work):

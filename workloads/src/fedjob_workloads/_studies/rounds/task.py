@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 import numpy as np
 
 from fedjob_protocol._steps.layout import MAX_EXACT
+from fedjob_protocol.algorithms import DisclosureError
 from fedjob_workloads._studies.consent.sum_kinds import StudySum
 from fedjob_workloads._studies.design.model_frame import Frame
 
@@ -33,9 +34,9 @@ class Task(ABC):
     def contribute(self, memory: Memory, frame: Frame) -> Mapping[str, Any]:
         """Return a site's part of each sum, or raise `DisclosureError`. A site without rows is not asked."""
 
-    def declined(self, frame: Frame) -> Mapping[str, Any]:
+    def declined(self, frame: Frame) -> Mapping[str, Any]:  # noqa: ARG002 - for tasks that go on
         """Return the answer of a site without the consent, if the kind of the sums lets the study go on then."""
-        raise NotImplementedError
+        raise DisclosureError("the site's policy does not allow these sums")
 
     def update(self, memory: Memory, totals: Memory) -> Memory:  # noqa: ARG002 - for tasks with several rounds
         """Return the whole next memory, or raise `AlgorithmError`. By default, the task keeps the totals and ends."""
