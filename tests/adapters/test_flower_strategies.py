@@ -102,7 +102,7 @@ def in_flower(strategy):
 async def test_the_aggregator_makes_flowers_model(api, name, options, tmp_path):
     strategy = make(getattr(api, name), options)
     translation = translate(started(strategy), len(EXAMPLES), substitute=False)
-    assert (translation.warnings, translation.is_own) == ([], False)
+    assert (translation.warnings, translation.is_custom) == ([], False)
     spec = Strategy.model_validate(translation.strategy)
     settings = {
         "strategy": {"name": spec.name, "parameters": dict(spec.parameters)},
@@ -127,7 +127,7 @@ def test_a_subclass_that_changes_nothing_passes_the_probe(api, name, options):
     kind = getattr(api, name)
     own = type("Own", (kind,), {"__module__": __name__})
     plain, probed = (translate(started(make(each, options), rounds=12), 7, substitute=False) for each in (kind, own))
-    assert (probed.strategy, probed.warnings, probed.is_own) == (plain.strategy, [], True)
+    assert (probed.strategy, probed.warnings, probed.is_custom) == (plain.strategy, [], True)
 
 
 @pytest.mark.parametrize(

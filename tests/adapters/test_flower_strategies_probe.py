@@ -163,7 +163,7 @@ def test_other_behaviour_is_refused_by_its_feature(strategy, feature, live):
 def test_some_behaviour_needs_the_running_strategy(strategy, feature):
     with pytest.raises(TrainerError, match=f"{feature}.*fedjob run"):
         judged(strategy)
-    assert judged(strategy, live=True).is_own
+    assert judged(strategy, live=True).is_custom
 
 
 @pytest.mark.parametrize(

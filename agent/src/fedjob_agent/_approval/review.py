@@ -1,7 +1,8 @@
 """A person's side of approval: list, read, approve and reject the jobs of a site's federation.
 
-Each public method serves the ``fedjob-client`` command of its name, returns what that prints, and raises `ClientError`.
-A person approves a job's analysis. The hub could swap that between ``show`` and ``approve``, so the site remembers what
+The commands of ``fedjob-client`` and the steward's page call these methods, which raise `ClientError`. An *entry* here
+is the JSON of one line in a list. A job's *confinement* says how well its code is isolated from the site's key. A
+person approves a job's analysis. The hub could swap that between ``show`` and ``approve``, so the site remembers what
 it has shown. The *prospect* is the verdict that a new approval would give. If the site's policy allows the job, it has
 a mandate.
 

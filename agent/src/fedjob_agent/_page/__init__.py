@@ -1,4 +1,4 @@
-"""The web page on which a site's *steward*, the person who answers for its data, decides without a terminal.
+"""The web page on which a site's steward decides without a terminal.
 
 The page is plain forms without scripts. `views` reads the site's folder, and `actions` calls the functions behind the
 commands. `notifications` tells the steward that something waits. All of it runs in threads beside the agent, and shares

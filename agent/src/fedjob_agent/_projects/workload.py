@@ -41,7 +41,7 @@ class WorkloadCohorts:
     def conditions(
         self, folder: AgentFolder, policy: SitePolicy, data: str, project: Project | None, approved: Project | None
     ) -> list[Section]:
-        """Compare for a steward the analyses of a data set, or of a project that may amend the ``approved`` one."""
+        """Compare the conditions by which analyses select rows. A ``project`` may amend the ``approved`` one."""
         return []
 
     def exception_facts(self, policy: SitePolicy, mandate: Mandate) -> list[str]:

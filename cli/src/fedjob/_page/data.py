@@ -33,8 +33,7 @@ from fedjob_protocol.aggregator_api import LoggedFailure, RoundRecord
 Row = dict[str, Any]
 MAX_NAMED: Final = 20
 """Maximum number of clients that a row names."""
-MAX_MOMENTS: Final = 100
-"""Maximum number of incidents."""
+MAX_INCIDENTS: Final = 100
 MAX_ROWS: Final = 100
 """Maximum number of clients in the table."""
 MAX_FAILURES: Final = 10
@@ -103,7 +102,7 @@ class JobPage:
                 "more": problem is None and has_unread_rounds,
                 "problem": problem,
                 "failures": [failure.model_dump(mode="json") for failure in failures[-MAX_FAILURES:]],
-                "incidents": [{"at": item.at.timestamp(), "text": item.text} for item in incidents[-MAX_MOMENTS:]],
+                "incidents": [{"at": item.at.timestamp(), "text": item.text} for item in incidents[-MAX_INCIDENTS:]],
                 "progress": progress_rows(job) if is_running else None,
                 "settings": dict(fields_of(dump(job)["spec"])),
                 "models": {
@@ -262,8 +261,8 @@ def _row(record: RoundRecord, *, has_examples: bool) -> Row:
 
 def _training_metrics(record: RoundRecord) -> dict[str, tuple[float, float, float]]:
     """Return the mean, the lowest and the highest value among the clients of each metric in training."""
-    told: dict[str, list[tuple[float, int]]] = {}
+    by_metric: dict[str, list[tuple[float, int]]] = {}
     for update in counted_updates(record):
         for name, value in update.metrics.items():
-            told.setdefault(name, []).append((value, update.examples))
-    return {name: (weighted_mean(pairs), min(pairs)[0], max(pairs)[0]) for name, pairs in told.items()}
+            by_metric.setdefault(name, []).append((value, update.examples))
+    return {name: (weighted_mean(pairs), min(pairs)[0], max(pairs)[0]) for name, pairs in by_metric.items()}

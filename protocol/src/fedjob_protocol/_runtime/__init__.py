@@ -2,6 +2,5 @@
 
 Start with `process`: logging, listening and exit codes. `options` declares settings, `lifeline` ends a child with its
 parent, `forkserver` starts many programs quickly, and `system` hides the differences between systems. `child` runs a
-user's code in a process, and `link` talks to that. This folder may import messages and settings, but neither
-`_storage` nor `_http`.
+user's code in a process, and `link` talks to that. This folder may import `config` and the folders below it.
 """

@@ -1,7 +1,7 @@
 """The data formats of jobs on tables, which all programs share.
 
-A *summary* is all that a site tells about its table before round 1. The preparation follows from the summaries of all
-sites. A *gap* is a missing value.
+The code that reads and judges tables is in `fedjob_workloads._tables`. A *summary* is all that a site tells about its
+table before round 1. The preparation follows from the summaries of all sites. A *gap* is a missing value.
 
 The preparation is in each checkpoint, so the model file is enough to predict. The original names and the reader's
 guesses are only in the round log, so the digest does not depend on how files were saved.

@@ -4,5 +4,5 @@ The files come from `git`, or in an `archive` that the command line has packed a
 works in a copy of them, which `folder` makes. `packages` installs their `requirements`. Start with `preparation`.
 `scripts` finds a trainer that is a script. On one machine, `workspace` gives each process a copy of the job's folder,
 as a pod has: `listing` says what is in it, and `copies` makes it. Nothing here runs the user's code. This folder may
-import all of the protocol but `_federation`.
+import `_storage` and the folders below it.
 """

@@ -17,7 +17,7 @@ the log-likelihood's gradient, and the *information* is minus its second derivat
 follows from others, and so has no estimate. A *crude* estimate is from one term alone, and an *adjusted* one from the
 whole formula.
 
-The algorithm's folders import no program, and of each other only those in later lines:
+The algorithm's folders import no program, and besides ``schemas`` and the tables only the folders in later lines:
 
 - ``plan`` runs several models side by side. All later folders know only one model.
 - ``sections`` chooses a model's tasks, and turns them into results.
@@ -29,6 +29,6 @@ The algorithm's folders import no program, and of each other only those in later
 
 Around them, ``drafting`` writes a manifest, ``site`` reads and guards a site's table, ``inputs`` compares the sites
 before round 1, ``paper`` writes the report, and ``new_rows`` reads a table to predict for. These and the other files
-may import the program that loads them. Formulas, parameters and results are sent and stored, so they are in the
-protocol. Start with `algorithm`.
+may import the program that loads them. Parameters and results are in ``schemas``, and formulas in
+`fedjob_workloads._tables.formula`. Start with `algorithm`.
 """

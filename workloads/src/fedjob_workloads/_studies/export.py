@@ -61,7 +61,7 @@ class StudyExport(WorkloadExport):
 
 
 def _predicted_by_client(request: Mapping[str, Any], content: Mapping[str, Any]) -> PredictedColumns:
-    """Let a process with the client's reader of tables predict for a file, or for the objects in a ``body``."""
+    """Let a process that may import the client predict for a file, or for the objects in a ``body``."""
     with tempfile.TemporaryDirectory(prefix="fedjob-") as scratch:
         files = {}
         for name, raw in content.get("files", {}).items():

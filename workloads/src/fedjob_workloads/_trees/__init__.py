@@ -6,5 +6,5 @@ model is a *forest*. A row's *margin* is its raw score: the *base margin* plus t
 the predicted number, or the log odds.
 
 The folder ``boosting`` has the method, and imports only the protocol and `parameters`. Each other file may import the
-program that loads it. Start with `algorithm`.
+tables and the program that loads it. Start with `algorithm`.
 """

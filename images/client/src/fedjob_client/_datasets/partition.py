@@ -21,7 +21,7 @@ STREAM: Final = 0x706172
 """Separates the random numbers of partitions from others with the same seed."""
 WITHOUT_LABELS: Final = (PartitionScheme.IID, PartitionScheme.QUANTITY_SKEW, PartitionScheme.BY_USER)
 MAX_DRAWS: Final = 100
-HOPELESS: Final = 100
+MANY_EMPTY_PARTS: Final = 100
 """A Dirichlet draw that leaves this many parts empty is not repeated, if alpha is at most 1.
 
 The number of empty parts then varies about as a Poisson count does, or less. So the chance that one draw has this many
@@ -137,7 +137,7 @@ def _dirichlet(classes: list[Array], config: PartitionConfig, generator: np.rand
             proportions = generator.dirichlet(np.full(config.count, config.alpha))
             owner[generator.permutation(rows)] = _deal(len(rows), proportions)
         empty_parts = np.count_nonzero(np.bincount(owner, minlength=config.count) == 0)
-        is_hopeless = empty_parts >= HOPELESS and config.alpha <= 1
+        is_hopeless = empty_parts >= MANY_EMPTY_PARTS and config.alpha <= 1
         if not empty_parts or is_hopeless:
             break
     return _repaired(owner, config)

@@ -5,9 +5,9 @@ A server chooses models, data sets and trainers by name; the files and classes b
 policy to a job's mandate. No row is read here: the rules on rows are in the workload of tables, and without it
 `job_data` refuses every job that they would guard.
 
-An *entry* is one item of ``data`` in the policy: a path, and the parameters that the site fixes, its ``model_extra``.
-Its *reader*, or format, is the built-in data set for it, such as ``table``. A policy may list in an entry's
-``offer`` the only columns that jobs see; the others are *withheld*. A site's *terms* are the plain facts of its policy.
+An entry of ``data`` has a path, and the parameters that the site fixes, its ``model_extra``. Its *reader*, or format,
+is the built-in data set for it, such as ``table``. A policy may list in an entry's ``offer`` the only columns that jobs
+see; the others are *withheld*. A site's *terms* are the plain facts of its policy.
 
 This folder may import the protocol and `_datasets`, but not NumPy. Start with `admission`.
 """

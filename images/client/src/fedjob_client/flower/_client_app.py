@@ -5,7 +5,7 @@ modes. Under ``fedjob run DIR`` the `ServerApp` is running, the parameters have 
 are exchanged through files. With a manifest, this trainer builds the messages from the recorded settings.
 
 Stages are numbered from 1. Client ``i`` is Flower's node ``i + 1``. Round 0 stands for the request of the initial
-model. Infinite values of the initial model are masked as zeros in the job's model.
+model. Infinite values of the initial model become zeros in the job's model.
 """
 
 import os
@@ -46,7 +46,7 @@ from fedjob_client.trainer import ClientContext, EvalConfig, Metrics, Params, Tr
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol.config import Role
 
-OLDER_PREFIXES: Final = {"train": "fitins.", "evaluate": "evaluateins.", "get_parameters": "getparametersins."}
+LEGACY_PREFIXES: Final = {"train": "fitins.", "evaluate": "evaluateins.", "get_parameters": "getparametersins."}
 """Prefixes of the records in messages to a `ClientApp` with a ``client_fn``."""
 NEEDS_SERVER: Final = "which needs a running ServerApp: use fedjob run with the folder of the app, not with a manifest"
 
@@ -190,7 +190,7 @@ class App(Adapted):
         keys = self.__parameters.get("records", ("arrays", "config"))
         has_client_fn = bool(getattr(self.__client, "_call", None))
         if has_client_fn:
-            keys = [OLDER_PREFIXES[kind] + name for name in ("parameters", "config")]
+            keys = [LEGACY_PREFIXES[kind] + name for name in ("parameters", "config")]
         records = record_of(params), ConfigRecord({**config, **dict.fromkeys(ROUND_NAMES, number)})
         content = RecordDict(dict(zip(keys, records, strict=True)))
         return Message(content, dst_node_id=self.__index + 1, message_type=kind)

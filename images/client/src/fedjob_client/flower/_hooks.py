@@ -1,13 +1,14 @@
 """Wrap the methods of a running Flower strategy: give it the job's model, and collect its metrics.
 
 Under ``fedjob run DIR`` the app's strategy still runs, but the job aggregates and commits each round. The hooks replace
-the strategy's result by the committed model. If the app has its *own* strategy, they first compare the two, and refuse
+the strategy's result by the committed model. If the app has a *custom* strategy, they first compare the two, and refuse
 the app if they differ by more than rounding.
 
 After a resume, finished rounds are replayed from stored replies, which lack the updates. A stored reply is a string if
 its client has failed.
 
-The wrappers are on the classes, so that an app can still copy or pickle its strategy.
+``WITH_STATE`` names the strategies that keep a server optimizer's state. The wrappers are on the classes, so that an
+app can still copy or pickle its strategy.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -49,12 +50,12 @@ def train_metric_function(strategy: Any) -> Any:
 class Hooks:
     """The wrappers for one stage. With ``substitute``, the strategy does not aggregate updates at all."""
 
-    def __init__(self, strategy: Any, rounds: Rounds, *, seed: int, is_own: bool, substitute: bool) -> None:
+    def __init__(self, strategy: Any, rounds: Rounds, *, seed: int, is_custom: bool, substitute: bool) -> None:
         self._strategy = strategy
         self._rounds = rounds
         self._seed = seed
         self._substitute = substitute
-        self._is_custom = is_own
+        self._is_custom = is_custom
         self._is_legacy = not isinstance(strategy, Strategy)
         self._is_in_flower = False
         self.on_initial: Callable[[Metrics], None] = lambda _: None

@@ -4,7 +4,7 @@ An app may start several strategies in turn. In the process of the `ServerApp`, 
 ``Strategy.start``: it builds the job's spec, and runs the app's loop against that job. Where no replay is needed, the
 result replaces the journal.
 
-A `Translation` is fedjob's strategy that aggregates like the app's; ``is_own`` means that the app has a custom one.
+A `Translation` is fedjob's strategy that aggregates like the app's; ``is_custom`` means that the app has a custom one.
 """
 
 import math
@@ -73,7 +73,7 @@ class Stages:
                 save(files.initial, {"arrays": found.arrays})
 
         # Later code may read what the app's own code has collected in the rounds, such as the best model.
-        needs_replay = translation.is_own or _has_callbacks(found)
+        needs_replay = translation.is_custom or _has_callbacks(found)
         if needs_replay and files.result.exists():
             self.nodes.refuse(
                 f"the app has ended, and the rounds of stage {number} were too large to keep for its own functions; "
@@ -88,9 +88,9 @@ class Stages:
             fields, failures = load(files.result, "result")
             result = Result(**fields) if fields else None
         else:
-            keeps_models = bool(found.evaluate_fn) or translation.is_own
+            keeps_models = bool(found.evaluate_fn) or translation.is_custom
             rounds = Rounds(self.ask, begin, files, self.nodes, spec, keeps_models=keeps_models)
-            result = self._train(found, loop, rounds, spec["seed"], is_own=translation.is_own)
+            result = self._train(found, loop, rounds, spec["seed"], is_custom=translation.is_custom)
             failures = rounds.failures
         has_begun = files.path.exists()
         if has_begun:
@@ -131,7 +131,7 @@ class Stages:
         # Updates are kept for the app only if it reads them. Krum does, to combine the metrics of those it selects.
         # A metric function gets whole replies, except in Flower's older API, which has a server.
         has_custom_metrics = started.server is None and function is not None and not is_flowers(function)
-        reads = translation.is_own or "Krum" in translation.strategy["name"] or has_custom_metrics
+        reads = translation.is_custom or "Krum" in translation.strategy["name"] or has_custom_metrics
         deadline = math.ceil(min(started.timeout or NO_DEADLINE, NO_DEADLINE))
         return self.project.spec_of(started, translation, count, stage=number, nodes=count, readsUpdates=reads) | {
             "seed": self.seed + number - 1,
@@ -139,9 +139,9 @@ class Stages:
             "evaluation": {"modes": ["Clients"], "deadlineSeconds": deadline},
         }
 
-    def _train(self, started: Start, loop: Loop, rounds: Rounds, seed: int, *, is_own: bool) -> Any:
-        substitute = self.substitute and is_own
-        hooks = Hooks(started.strategy, rounds, seed=seed, is_own=is_own, substitute=substitute)
+    def _train(self, started: Start, loop: Loop, rounds: Rounds, seed: int, *, is_custom: bool) -> Any:
+        substitute = self.substitute and is_custom
+        hooks = Hooks(started.strategy, rounds, seed=seed, is_custom=is_custom, substitute=substitute)
         hooks.on_initial = lambda metrics: self.ask("initial", metrics=metrics)
         if started.evaluate_fn:
             started = replace(started, evaluate_fn=partial(hooks.evaluate, started.evaluate_fn))

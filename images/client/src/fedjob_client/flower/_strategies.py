@@ -88,7 +88,7 @@ class Translation:
     """Metric with the weight of a reply."""
     has_state: bool
     """True if Flower's strategy keeps its momentum across calls of ``start``."""
-    is_own: bool
+    is_custom: bool
     """True for a custom server, or a strategy that is not exactly one in `NEAREST`."""
 
 
@@ -124,15 +124,15 @@ def translate(
     weight_key = next((part.weighted_by_key for part in parts if "weighted_by_key" in vars(part)), None)
     if not weight_key:
         weight_key = "num-examples" if isinstance(strategy, Strategy) else "num_examples"
-    is_own = not _is_plain(found)
+    is_custom = not _is_plain(found)
     known_difference = _feature(parts, FEATURES)
     warnings = []
     methods = ", ".join(dict.fromkeys(name for part in parts for name in _not_run(part, live=live)))
-    if is_own and substitute:
+    if is_custom and substitute:
         lost = f", which {known_difference.feature}" if known_difference else ""
         unused = f"; these methods do not run: {methods}" if methods else ""
         warnings = [f"updates are aggregated by {spec['name']} in place of the app's {subject}{lost}{unused}"]
-    elif is_own:
+    elif is_custom:
         verdict = Probe(found, parts, candidates).judge(clients, weight_key, is_live=live, initial=initial)
         if isinstance(verdict, Same):
             spec = verdict.strategy
@@ -157,7 +157,7 @@ def translate(
         warnings=warnings,
         weight_key=weight_key,
         has_state=is_adaptive or bool(parameters.get("momentum")),
-        is_own=is_own,
+        is_custom=is_custom,
     )
 
 

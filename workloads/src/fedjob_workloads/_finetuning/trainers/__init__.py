@@ -5,6 +5,6 @@
 becomes training tokens through `chat_template`, `chat_turns` and `tokens`. A *turn* is one message of a chat, and a
 *stop* is a token that ends a generation.
 
-These modules import the protocol and the client. `bases`, `defaults`, `libraries` and `remote_code_check` must not
-import PyTorch, since drafts and checks use them. Start with `pretrained`.
+These modules may import the client. `bases`, `defaults`, `libraries` and `remote_code_check` must not import PyTorch,
+since drafts and checks use them. Start with `pretrained`.
 """

@@ -4,5 +4,5 @@
 counts in `cause_table`, and `gray` compares it between groups. `fine_gray` is its regression: a Cox model on the risk
 sets of `subdistribution`.
 
-These modules import ``survival`` and the folders below it. Start with `aalen_johansen`.
+Start with `aalen_johansen`.
 """

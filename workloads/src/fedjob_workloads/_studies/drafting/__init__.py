@@ -2,5 +2,5 @@
 
 Start with `document`, which needs no data. `files` completes it from files on this machine, and `catalogue` from the
 columns that a federation's sites offer. Under secure aggregation, both *declare* the study's columns and their values
-in ``privacy.columns``. This folder imports the command line's library, the protocol and this workload.
+in ``privacy.columns``. This folder may import the command line.
 """

@@ -6,5 +6,5 @@ and a *finding* is the warning that follows from it. A *coding*, such as (1, 2),
 
 Start with `statistics`, the two exchanges. `totals` adds outlines up, `flags` compares them, and `findings` words the
 result. `outcomes` is a further exchange, about missing outcomes, with its rules in `outcome_rules`. The operator runs
-this code too, so it may import only the protocol and pure modules of the workload.
+this code too, so it may import only pure modules.
 """

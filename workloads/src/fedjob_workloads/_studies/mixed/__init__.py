@@ -2,5 +2,5 @@
 
 The sites' intercepts count as draws from a normal distribution, whose standard *deviation* is estimated. Each site is
 one whole group, so the likelihood is still a sum over sites. `linear` has it in closed form, and `logistic` needs
-`quadrature`. These modules import the protocol, ``regression``, ``rounds`` and ``design``. Start with `model`.
+`quadrature`. Start with `model`.
 """

@@ -9,5 +9,5 @@ one for a main effect, several for an interaction.
 report of one model, and `plan` joins several, with `differences`, `overview`, `plan_methods` and `chapters`. To show a
 new method's results, add one file to `topics`, as `topic` explains.
 
-The folder may import the protocol, the operator's `_report`, and the mathematics of studies. Start with `assembly`.
+The folder may import the tables, the operator's `_report`, and the mathematics of studies. Start with `assembly`.
 """

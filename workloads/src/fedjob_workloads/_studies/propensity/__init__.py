@@ -5,6 +5,5 @@ it into a weight, which stays at the site and must pass its `limits`. The *estim
 then represent. Regressions then use the `weights`, and so do the survival `curves`. `balance`, `overlap` and `log_odds`
 show how well that has worked.
 
-These modules import the protocol, ``survival``, ``regression``, ``rounds``, ``design`` and ``consent``.
 Start with `weights`.
 """

@@ -1,4 +1,4 @@
-"""The fields of a study (a job with a model formula), each checked alone. `study_parameters` checks them together."""
+"""The fields of a study (a job with a model formula), each checked alone. `StudyParameters` checks them together."""
 
 from typing import Annotated, ClassVar, Final, Literal, TypeAlias
 

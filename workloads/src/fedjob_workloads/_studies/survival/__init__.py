@@ -10,5 +10,5 @@ one *cell*, and its tied events in a second one. The *life table* has each group
 times. The *exits* are the times at which rows end, and the *grid* is the step to which ``timeGrid`` rounds times. A
 row's *risk* is the exponential of its linear predictor. A *competing event* rules out the studied one.
 
-These modules import the protocol, ``regression``, ``rounds``, ``design`` and ``consent``. Start with `cox`.
+Start with `cox`.
 """

@@ -1,6 +1,7 @@
-"""Connect a cohort with its project's analyses: their language for ``subset``, and the sums that they have sent.
+"""Select a cohort's rows by its project's ``subset``, and by the sums that its analyses have sent.
 
-The project's ledger decides which rows hide a patient who withdraws.
+If one patient withdrew, the difference between an earlier sum and a later one would show that patient. So further rows
+are left out too, which the project's ledger decides.
 """
 
 from collections.abc import Iterator
@@ -29,7 +30,7 @@ class SentSums:
     """``None`` if no ledger describes them all, as in a project of two sites."""
 
     def hiding_rows(self, cohort: Cohort, is_withdrawn: Array, min_cell: int) -> Array | None:
-        """Flag the rows to leave out, so that no difference of sums shows the withdrawn; ``None`` if none do."""
+        """Flag the rows to leave out, so that no difference of sums shows a withdrawal; ``None`` if no set does."""
         project = cohort.project
         rows = cohort_rows(project, cohort.table, cohort.since, epoch_of(project))
         return hiding_set(self.ledger, rows, is_withdrawn, min_cell)
@@ -51,4 +52,4 @@ def rows_in_subset(project: Project, table: Table) -> Array:
     """Flag the rows that meet the project's ``subset``; raise `ColumnError` if it cannot be computed."""
     if project.subset is None:
         return np.ones(table.rows, dtype=bool)
-    return cohort_rows(project, table, None, 0).meeting(project.subset)
+    return cohort_rows(project, table).meeting(project.subset)

@@ -189,7 +189,7 @@ class Checked:
     notes: Sequence[str]
     warnings: Sequence[str]
 
-    def told_in(self, table: Table) -> Table:
+    def added_to(self, table: Table) -> Table:
         """Return a table with these notes and warnings."""
         return replace(table, notes=(*table.notes, *self.notes), warnings=(*table.warnings, *self.warnings))
 

@@ -4,7 +4,7 @@ A *profile* summarises one of the site's files, and never leaves the site. A chi
 profiles; no other module here imports NumPy. A file leads through `draft` to a policy, and that through `withholding`
 to the offer. `review` and `warnings` tell the owner where the two disagree.
 
-`fedjob_agent._offer` defines documents, entries and changes. *Examples* are images or texts. A policy declares a column
+A *document* is a policy's parsed YAML, and a *change* is one ``KEY=VALUE`` for it. A policy declares a column
 *ordinary* by listing it in ``numeric`` or ``categorical``, or as the outcome. ``minCell`` is the fewest patients who
 must share a value before it may be named.
 """

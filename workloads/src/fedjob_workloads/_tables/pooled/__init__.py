@@ -16,6 +16,6 @@ Start with `judge`, which has the steps from an analysis to its verdict. `ledger
 `fit_count`. `by_site` and `withdrawal` concern sums that show one site's part, and test them with `isolation`.
 `refresh` keeps new patients out of an analysis that does not pass with them. `own_groups` informs a steward.
 
-Matrices have the shape (rows, columns), and a row's *owner* is the number of its patient. An *epoch* numbers the
-readings of the sites' tables. These modules do no I/O, and know no formulas.
+Matrices have the shape (rows, columns), and a row's *owner* is the number of its patient. These modules do no I/O, and
+know no formulas.
 """

@@ -1,10 +1,9 @@
 """A member's part in an analysis of a project: no sum leaves before all sites have accepted it.
 
-In the *screening*, the sites decide together whether the analysis may run. Start with `gate`, which sees every task and
-every masked answer. `screening` answers the exchanges that lead to the verdict, and keeps their results across a crash.
-`replay` runs the project's rules, and `own_rules` those that each site applies alone. The rules themselves are in
-`fedjob_workloads._tables.pooled`, and the record that all analyses of a project share is in
-`fedjob_client._policy.project_history`.
+Start with `gate`, which sees every task and every masked answer. `screening` answers the exchanges that lead to the
+verdict, and keeps their results across a crash. `replay` runs the project's rules, and `own_rules` those that each site
+applies alone. The rules themselves are in `fedjob_workloads._tables.pooled`, and the record that all analyses of a
+project share is in `fedjob_client._policy.project_history`.
 
 `conditions` and `exception_facts` tell the steward what an analysis would show, before it is approved.
 """

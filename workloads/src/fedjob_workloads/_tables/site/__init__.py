@@ -4,8 +4,8 @@ In the survey, each site sends a summary of its columns. The pooled summaries gi
 and category levels by which all sites encode their rows alike. A member's *limits* set the fewest patients that a
 figure may describe. An *own client* is started by the job's owner, who has its file anyway.
 
-A level is *rare* if it has too few patients for its count to leave the site. The *outcome* is the label after
-``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives the label away.
+The *outcome* is the label after ``data.parameters.positive`` has turned it into yes or no. A column *leaks* if it gives
+the label away.
 
 Start with `trainer`, which implements the client's `SurveyedTrainer` with these steps:
 
@@ -17,5 +17,5 @@ Start with `trainer`, which implements the client's `SurveyedTrainer` with these
 To the survey, images and texts are a table that has only a label (`example_table`). So they share its classes, limits,
 masks and partitions. A workload adapts all this through `workload`.
 
-This folder may import the data sets, the policy, the built-in models and the protocol. It sends nothing itself.
+This folder may import the client, and the folders that read and judge tables. It sends nothing itself.
 """

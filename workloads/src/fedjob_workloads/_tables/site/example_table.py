@@ -5,7 +5,8 @@ In that form, the survey of classes, the site's limits and partitions work as fo
 demand. A *group* is a set of examples that stay on one side of the split and at one client, such as those of one
 patient.
 
-``cache.once`` computes a result once for all clients of a process.
+``offer`` has a site's terms for the file, and is ``None`` unless the client is a member. ``cache.once`` computes a
+result once for all clients of a process.
 """
 
 import logging
@@ -274,7 +275,7 @@ class ExampleTable(SiteTable):
             return listing
         rows = np.arange(listing.table.rows)
         check = checked(listing, rows, self._threads, is_member=self._is_member)
-        table_with_warnings = check.told_in(listing.table)
+        table_with_warnings = check.added_to(listing.table)
         return replace(listing, table=table_with_warnings, is_usable=~np.isin(rows, check.unreadable))
 
     def _label_warnings(self, listing: Listing, rows: Array) -> Iterator[str]:
@@ -306,9 +307,9 @@ class ExampleTable(SiteTable):
             test_check = checked(test.listing, test.numbers, self._threads, is_member=is_member)
             unreadable = len(train_check.unreadable) + len(test_check.unreadable)
         is_readable = ~np.isin(train.numbers, train_check.unreadable)
-        train = replace(train, numbers=train.numbers[is_readable], table=train_check.told_in(train.table))
+        train = replace(train, numbers=train.numbers[is_readable], table=train_check.added_to(train.table))
         is_readable = ~np.isin(test.numbers, test_check.unreadable)
-        test = replace(test, numbers=test.numbers[is_readable], table=test_check.told_in(test.table))
+        test = replace(test, numbers=test.numbers[is_readable], table=test_check.added_to(test.table))
         if len(self.train.numbers) and not len(train.numbers):
             problem = "a client's part has no image that can be read to train on; the site's log says more"
             raise ColumnError(f"{train.table.source}: {problem}", problem)

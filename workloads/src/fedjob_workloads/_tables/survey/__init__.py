@@ -5,9 +5,8 @@ sees each summary (`mismatches`). In a masked one it sees only their sum (`total
 that (`flags`). Both apply the same `rules`, and word their `warnings` alike.
 
 A *part* is one site's summary of one column, and a *flag* is the name of a finding about it, such as ``sparse``. The
-*design* holds the settings that all sites share. The *blank* is the summary without figures that they share. Sites *are
-apart* if they have files of their own, and not parts of one partition. A value is *rare* at a site if fewer than
-``min_cell`` patients have it, and a *gap* is a missing value.
+*design* holds the settings that all sites share. The *blank* is the summary without figures that they share. Sites
+*are apart* if they have files of their own, and not parts of one partition.
 
 This folder does no I/O. It imports no NumPy, and only `member_advice` imports a program. Start with `pooling`.
 """
