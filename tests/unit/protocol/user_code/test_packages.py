@@ -79,6 +79,17 @@ def test_a_package_comes_before_the_image_but_after_the_standard_library(index, 
 
 
 @pytest.mark.costly
+def test_a_job_may_pin_old_versions_of_the_agents_libraries(index, pod):
+    pins = {"urllib3": "1.26.20", "certifi": "2023.7.22", "kubernetes": "28.1.0"}
+    for name, version in pins.items():
+        index.publish(name, version)
+    installer = pod()
+    installer.lock(required("\n".join(f"{name}=={version}" for name, version in pins.items())))
+    code = "import urllib3, certifi, kubernetes; print(urllib3.VERSION, certifi.VERSION, kubernetes.VERSION)"
+    assert in_python(installer, code) == [*pins.values()]
+
+
+@pytest.mark.costly
 def test_a_file_that_has_changed_on_the_index_is_refused(index, pod):
     index.publish("tool", "1.0")
     lock = pod().lock(required("tool"))

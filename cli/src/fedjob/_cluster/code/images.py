@@ -39,7 +39,7 @@ _AGGREGATOR: Final = """
     docstring_parser fastapi fedjob_aggregator fedjob_protocol filelock frozenlist h11 httptools idna jinja2 llvmlite
     markdown_it markupsafe mdurl multidict numba numpy opentelemetry prometheus_client propcache pycparser pydantic
     pydantic_core pygments pythonjsonlogger rich rich_rst starlette tenacity typing_extensions typing_inspection uvicorn
-    uvloop xxhash yarl fedjob_workloads packaging
+    uvloop xxhash yarl fedjob_workloads packaging ml_dtypes
 """
 """Modules of the aggregator's image."""
 _ADAPTERS: Final = {"fedjob_client.torch": "torch", "safetensors.torch": "torch", FLOWER_PACKAGE: "flwr"}

@@ -36,6 +36,8 @@ from fedjob_protocol._user_code.requirements import OWN_PACKAGES, Required, pars
 INSTALL_SECONDS: Final = 1800
 KEPT: Final = OWN_PACKAGES | {"torch", "torchaudio", "torchvision"}
 """The packages of an image that are never replaced. Its PyTorch was chosen for the cluster's cards and drivers."""
+_OF_AGENTS: Final = frozenset({"apprise", "certifi", "kubernetes", "psutil", "urllib3"})
+"""The libraries that only a site's agent imports. It runs in no pod of a job, so a job may have any versions."""
 _STAND_IN: Final = "fedjob-stand-in"
 _PASSED_TO_UV: Final = frozenset({"UV_HTTP_TIMEOUT", "UV_HTTP_RETRIES"})
 """Other variables of uv could name another index."""
@@ -124,7 +126,8 @@ class Installer:
     def _own_needs(self) -> tuple[Required, ...]:
         """The requirements of fedjob itself. Asking for these spares the index a question about our names."""
         packages = (package for name, package in self._of_image.items() if name in OWN_PACKAGES)
-        return parse_requirements(lock_text(line for package in packages for line in package.requires or ()), "fedjob")
+        needs = parse_requirements(lock_text(line for package in packages for line in package.requires or ()), "fedjob")
+        return tuple(need for need in needs if need.name not in _OF_AGENTS)
 
     @contextmanager
     def _stand_ins(self) -> Iterator[None]:
