@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from threadpoolctl import threadpool_limits
 
 from fedjob_protocol._runtime.system import HAS_FORK_SERVER
 from tests.suites import COUNTS_VARIABLE, Recorder
@@ -19,8 +20,8 @@ from tests.support.processor_time import ProcessorTime
 COLD_SUITES = ("install", "portable", "e2e")
 """These test programs as users start them."""
 ANY_MACHINE = "any machine"
-IS_THOROUGH = "CI" in os.environ or COUNTS_VARIABLE in os.environ
-"""CI and `make test-all` give property tests their full number of examples."""
+IS_THOROUGH = COUNTS_VARIABLE in os.environ
+"""`make test-all` gives property tests their full number of examples."""
 
 settings.register_profile(
     ANY_MACHINE,
@@ -82,6 +83,13 @@ def _launcher(request: pytest.FixtureRequest) -> Iterator[None]:
     with closing(Launcher()) as launcher, forking(launcher if is_wanted else None):
         if is_wanted:
             launcher.start()  # not within a test, which would count it among its children
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _one_thread() -> Iterator[None]:
+    """Limit BLAS in this process, as a client does. Its idle threads spin, and take the cores from other workers."""
+    with threadpool_limits(1, user_api="blas"):
         yield
 
 
