@@ -167,7 +167,7 @@ test-services: test-stores test-postgres test-manual ## Needs micromamba, npm an
 test-packages: test-install test-lowest test-compile test-wine ## Needs a package index, uv and Wine: wheels, the lowest versions, CUDA's compilers, Windows' Python
 test-api: test-operator test-chart test-platforms test-api-faults ## Needs micromamba and Go: the operator, the charts and Kueue on a real API server
 test-kind: e2e e2e-faults ## Needs docker, kind, kubectl and helm: jobs on one and two clusters, with killed pods and stopped nodes
-test-torch test-references test-packages: QUICK :=
+test-processes test-torch test-references test-packages: QUICK :=
 
 test-all: $(VENV)/.dev ## Run each suite above that has not passed since its files changed (AGAIN=1: all)
 	@$(BIN)/python -m tests.suites $(if $(AGAIN),--again) $(SUITES)
@@ -188,7 +188,7 @@ test-integration: $(VENV)/.dev test-simulator
 	$(PYTEST) -m "not (slow or public)" $(PROCESS_TESTS) $(ARGS)
 
 test-simulator: $(VENV)/.dev
-	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) tests/gpu
+	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) $(QUICK) tests/gpu $(ARGS)
 
 test-slow: $(VENV)/.dev
 	$(PYTEST) -m "slow and not public" tests/unit $(PROCESS_TESTS) $(ARGS)

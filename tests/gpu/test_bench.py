@@ -15,6 +15,7 @@ from tests.gpu.conftest import SIMULATED
 from tests.support.repository import ROOT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("link", "features", "classes"), [("linear", 1, 1), ("linear", 3, 1), ("logistic", 2, 1), ("softmax", 2, 3)]
 )
@@ -45,6 +46,7 @@ def test_only_atomic_additions_may_be_inexact_and_that_is_reported():
         gpu.compared("torch", (0.002,), 0.3)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not SIMULATED, reason="this machine has a GPU")
 def test_nothing_is_measured_in_the_simulator_or_without_a_gpu():
     for simulator, line in (("1", "Numba's simulator has no speed"), ("0", "nothing is measured without a GPU: ")):

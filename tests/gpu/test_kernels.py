@@ -2,7 +2,7 @@ from contextlib import contextmanager
 
 import numpy as np
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedjob_client._cuda import kernels
@@ -28,7 +28,7 @@ def at_most(tiles):
         yield
 
 
-@settings(max_examples=30 if SIMULATED else 200, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=settings().max_examples // 3 if SIMULATED else 200)
 @given(
     link=st.sampled_from(LINKS),
     examples=st.integers(1, 30 * MOST),
@@ -57,7 +57,10 @@ def test_batches_are_gathered_from_device_memory(link, features, classes):
         assert_within_the_bound(case.rows(rows), out, gradient(case.params, out, rows))
 
 
-@each_kernel
+@pytest.mark.parametrize(
+    ("link", "features", "classes"),
+    [ONE_OF_EACH[0], *(pytest.param(*case, marks=pytest.mark.slow) for case in ONE_OF_EACH[1:])],
+)
 def test_a_gradient_has_the_same_bits_each_time_and_however_little_of_the_data_fits(
     monkeypatch, link, features, classes
 ):
@@ -76,6 +79,7 @@ def test_a_gradient_has_the_same_bits_each_time_and_however_little_of_the_data_f
     assert len(seen) == 2  # one for all examples, one for the batch
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("link", "features", "classes"), [("linear", 1, 1), ("softmax", 33, 2)])
 def test_realistic_block_sizes_give_the_same_result(link, features, classes):
     # A simulator runs a block's threads as threads of Python, so this is the one case with many.

@@ -42,7 +42,7 @@ LAUNCH_FAILED = CudaAPIError(719)
 
 
 @each_model
-@pytest.mark.parametrize("batch_size", [9, 1000])
+@pytest.mark.parametrize("batch_size", [9, pytest.param(1000, marks=pytest.mark.slow)])
 def test_gpu_training_matches_cpu_training(name, batch_size):
     dataset, learning_rate = CASES[name]
     seen: dict[str, list] = {"cpu": [], "gpu": []}
@@ -66,6 +66,7 @@ def test_gpu_training_matches_cpu_training(name, batch_size):
         assert "validation_loss" in on_gpu
 
 
+@pytest.mark.slow
 @each_model
 def test_the_same_training_gives_the_same_bits_in_another_trainer(name):
     dataset, learning_rate = CASES[name]
@@ -195,6 +196,7 @@ print(used() - before)
 """
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_over_the_rounds():
     examples, rounds = (6, 25) if SIMULATED else (100_000, 1000)
     done = subprocess.run(
