@@ -27,11 +27,8 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
 # These need libraries that the environment of test-lowest lacks.
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers progress monai)
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
-# The search for patients in the totals of each method.
-PATIENT_SEARCH := $(addprefix tests/integration/disclosure/test_plans.py::test_,no_combination_of_a_methods_totals_shows_fewer_than_five_patients \
-  leaving_out_each_site_shows_no_patient similar_stated_coefficients_show_patients_only_in_groups_of_risk sums_by_time_on_a_grid_show_no_patient)
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
-  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) $(PATIENT_SEARCH)
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT)
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets workloads/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli
@@ -185,7 +182,7 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 .PHONY: test-integration test-simulator test-slow test-local-faults test-adapters test-device test-r test-accountant test-public test-stores test-postgres test-manual test-install test-lowest test-compile test-wine test-operator test-chart test-platforms test-api-faults e2e e2e-faults
 test-integration: $(VENV)/.dev test-simulator
 	$(PYTEST) -m "costly and not (slow or public)" tests/unit $(ARGS)
-	$(PYTEST) -m "not (slow or public)" $(PROCESS_TESTS) $(ARGS)
+	$(PYTEST) -m "not (slow or public)" $(REAL_JOBS:%=--deselect %) $(PROCESS_TESTS) $(ARGS)
 
 test-simulator: $(VENV)/.dev
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) $(QUICK) tests/gpu $(ARGS)

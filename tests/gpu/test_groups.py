@@ -11,7 +11,8 @@ SIZES = (7, 2, 5)
 SETTINGS = {"batch_size": 5, "epochs": 2, "proximal_mu": 0.1, "optimizer": {"parameters": {"momentum": 0.5}}}
 
 
-@pytest.mark.parametrize("name", [*(pytest.param(name, marks=pytest.mark.slow) for name in ("linear", "logistic")), "softmax"])
+@pytest.mark.slow_except("softmax")
+@pytest.mark.parametrize("name", ["linear", "logistic", "softmax"])
 def test_a_group_takes_one_launch_for_each_step(name, monkeypatch):
     trainers = dense_trainers(name, SIZES, device=Device.GPU, features=2)
     base = random_model(trainers[0])

@@ -57,10 +57,8 @@ def test_batches_are_gathered_from_device_memory(link, features, classes):
         assert_within_the_bound(case.rows(rows), out, gradient(case.params, out, rows))
 
 
-@pytest.mark.parametrize(
-    ("link", "features", "classes"),
-    [ONE_OF_EACH[0], *(pytest.param(*case, marks=pytest.mark.slow) for case in ONE_OF_EACH[1:])],
-)
+@pytest.mark.slow_except("linear-3-1")
+@each_kernel
 def test_a_gradient_has_the_same_bits_each_time_and_however_little_of_the_data_fits(
     monkeypatch, link, features, classes
 ):

@@ -3,6 +3,8 @@
 The sample has every value of every parameter at least once, and at least a twelfth of the cases. The parameters ``nth``
 and ``seed`` only count through cases, so their values need not all occur. If some cases are ``slow``, the others
 always run. Tests that are marked ``huge`` are left out. A test that loops over seeds or steps uses `sampled`.
+
+The mark ``slow_except(*ids)`` makes all other cases of a test ``slow``.
 """
 
 import hashlib
@@ -33,6 +35,19 @@ def sampled(pytestconfig):
     """A function that returns every fourth of a list of cases, or all with ``--whole``."""
     stride = 1 if pytestconfig.getoption("--whole") else 4
     return lambda cases: list(cases)[::stride]
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem():
+    """Apply ``slow_except``. An id that no case has would silently take a test out of CI, so it is an error."""
+    collected = yield
+    if isinstance(collected, list) and collected and (mark := collected[0].get_closest_marker("slow_except")):
+        cases = {item.callspec.id: item for item in collected}
+        assert cases.keys() >= set(mark.args), f"slow_except{mark.args}: the cases are {list(cases)}"
+        for name, item in cases.items():
+            if name not in mark.args:
+                item.add_marker(pytest.mark.slow)
+    return collected
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m, so that all suites share one sample

@@ -142,6 +142,7 @@ def interrupt_once_clients_run():
 """
 
 
+@pytest.mark.slow
 @pytest.mark.cold
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has a fork server")
 def test_ten_calls_in_a_notebook_leave_no_process_and_no_file(tmp_path):

@@ -13,6 +13,6 @@ def _own_environment():
         yield
 
 
-@pytest.fixture(params=["on", "off"])
+@pytest.fixture(params=["on", pytest.param("off", marks=pytest.mark.slow)])
 def protection(request, monkeypatch):
     return Protection(request.param == "on", monkeypatch)

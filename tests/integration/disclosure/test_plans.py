@@ -97,7 +97,7 @@ def test_the_search_reaches_every_task():
     assert all_tasks() == sorted(set().union(*TASKS.values(), WITHOUT_A_SITE, *BY_TIME.values(), NEVER_IN_PROJECTS))
 
 
-@pytest.mark.slow
+@pytest.mark.slow_except(*TASKS)
 @pytest.mark.parametrize("method", METHODS)
 def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_path, reached, method):
     project = LocalProject(tmp_path, followed(144), statistics={"allowSiteEstimates": True})
@@ -110,7 +110,6 @@ def test_no_combination_of_a_methods_totals_shows_fewer_than_five_patients(tmp_p
     assert leaks(project, "marker") == []
 
 
-@pytest.mark.slow
 def test_leaving_out_each_site_shows_no_patient(tmp_path, reached):
     project = LocalProject(tmp_path, patients(128, sites=4), statistics={"allowSiteEstimates": True})
     report = project.fit("marker ~ age + sex", validation="leave-site-out").report
@@ -119,7 +118,7 @@ def test_leaving_out_each_site_shows_no_patient(tmp_path, reached):
     assert leaks(project, "marker") == []
 
 
-@pytest.mark.slow
+@pytest.mark.slow_except("False")
 @pytest.mark.parametrize("has_groups", [False, True])
 def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_path, has_groups):
     project = LocalProject(tmp_path, patients(), statistics={"allowQuantiles": has_groups})
@@ -129,7 +128,6 @@ def test_similar_stated_coefficients_show_patients_only_in_groups_of_risk(tmp_pa
     assert bool(leaks(project, "marker")) is has_groups
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", BY_TIME)
 def test_sums_by_time_on_a_grid_show_no_patient(tmp_path, reached, method):
     settings = {"propensity": "ward ~ age"} if method == "weighted curves" else {}

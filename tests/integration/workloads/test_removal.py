@@ -83,6 +83,7 @@ class ReducedProduct:
         return (self.folder / "report.html").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("removed", MODELS)
 def test_the_product_lacks_only_the_removed_workload(removed, tmp_path):
     product = ReducedProduct(tmp_path, removed)

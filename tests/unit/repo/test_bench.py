@@ -30,7 +30,7 @@ def test_the_list_describes_each_benchmark_once(capsys):
     assert sorted(listed) == sorted(set(NAMES))
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_a_benchmark_prints_its_help(name, capsys):
     try:

@@ -20,7 +20,7 @@ def generate(monkeypatch):
     return importlib.import_module("generate")
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_generated_files_are_up_to_date(generate):
     stale = [name for name, make in generate.FILES.items() if (ROOT / name).read_text(encoding="utf-8") != make()]
     assert stale == [], "run `make generate` and commit what it writes"

@@ -26,6 +26,7 @@ NEEDED = {"FedProx": {"mu": 0.1}}
 MEANS = [name for name in STRATEGIES if issubclass(implementation(name), MeanStrategy)]
 
 
+@pytest.mark.slow_except("FedAvg", "FedAdam", "limited", "clipped")
 @pytest.mark.costly
 @pytest.mark.parametrize(
     ("model", "settings"),

@@ -98,7 +98,7 @@ def test_a_frozen_party_is_named_within_two_minutes_and_left_out(name, after, pr
     assert [warning.round for warning in outcome.status.warnings if warning.reason == "ClientLeftOut"] == [1]
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_without_the_roll_call_a_party_that_froze_after_its_upload_would_hold_the_job(prepared, monkeypatch):
     monkeypatch.setattr(secure_sums, "_call_roll", lambda *_: None)
     world, _ = played(prepared("masks")[0], Freeze(client=VICTIM, after=f"/masked/{VICTIM}"))
@@ -175,6 +175,7 @@ def disturbed(outage, after_seconds):
     return type("Disturbed", (Disturbed,), {"outage": staticmethod(outage), "after_seconds": after_seconds})
 
 
+@pytest.mark.slow_except("aggregator_cut_off")
 @pytest.mark.costly
 @pytest.mark.parametrize("outage", [operator_killed, aggregator_killed, aggregator_cut_off])
 def test_an_outage_does_not_make_a_busy_party_silent(outage, prepared):
@@ -185,6 +186,7 @@ def test_an_outage_does_not_make_a_busy_party_silent(outage, prepared):
     assert outcome.contributors[-1] == baseline.contributors[-1]
 
 
+@pytest.mark.slow_except("aggregator_killed")
 @pytest.mark.costly
 @pytest.mark.parametrize("outage", [operator_killed, aggregator_killed])
 def test_a_party_stays_named_through_a_restart(outage, prepared):

@@ -196,7 +196,7 @@ def test_groups_train_and_evaluate_with_their_own_values_also_under_masks(prepar
         assert outcome.records[-1].metrics["loss"] == pytest.approx((64 + 64 + 32 + 8) / 4)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_the_jobs_reach_what_they_are_to_check(prepared):
     revealed = [*prepared("masked survey")[1].revealed, *prepared("masked subset")[1].revealed]
     assert {name.purpose for name in revealed} == set(Purpose) - SCREENING_PURPOSES  # those need a federation

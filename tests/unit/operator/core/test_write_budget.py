@@ -30,6 +30,7 @@ def writes(seed, *, num_clients=3, platform=PLATFORM, **behaviour):
     return world.store.writes
 
 
+@pytest.mark.slow_except("0", "1", "2")
 @pytest.mark.costly
 @pytest.mark.parametrize("seed", range(10))
 def test_an_undisturbed_job_writes_one_status_per_round_and_a_few_more(seed):
@@ -74,6 +75,7 @@ def with_progress(statuses):
     return [status.current_round for status in statuses if status.current_round and status.current_round.progress]
 
 
+@pytest.mark.slow_except("0")
 @pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_progress_adds_one_write_in_30_seconds_and_changes_no_model(seed, monkeypatch):

@@ -53,6 +53,7 @@ def in_python(installer, code):
     return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True).split()
 
 
+@pytest.mark.slow_except("True")
 @pytest.mark.costly
 @pytest.mark.parametrize("states_hashes", [True, False])
 def test_a_later_pod_gets_the_locked_versions_on_top_of_the_image(index, pod, states_hashes):

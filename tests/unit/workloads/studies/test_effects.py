@@ -172,6 +172,7 @@ def test_the_risk_of_an_arm_with_few_events_is_hidden(settings):
     assert "covariance" not in report.to_dict()
 
 
+@pytest.mark.slow_except("settings1")
 @pytest.mark.costly
 @pytest.mark.parametrize("settings", [{}, {"robust": True, "subset": "kept == 1"}])
 def test_strata_give_the_risks_of_a_site_factor_although_sites_have_one_outcome_or_no_rows(settings):

@@ -195,7 +195,7 @@ def test_random_jobs_and_evictions_on_too_few_gpus_all_finish_with_their_digests
     assert (crowded, 0) == digests(seed, 64, evictions=0)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_without_the_rule_they_block_each_other():
     with patch.object(contenders, "first_offer", lambda _: None), pytest.raises(AssertionError, match="Insufficient"):
         digests(0, 2, 2, evictions=8)

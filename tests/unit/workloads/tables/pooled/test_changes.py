@@ -36,6 +36,7 @@ def test_work_goes_on_after_a_withdrawal_that_others_hide(tmp_path, min_cell, vi
     assert not sites.refusal("ill ~ age + a + crp + sex")
 
 
+@pytest.mark.slow_except("150")
 @pytest.mark.costly
 @pytest.mark.parametrize("rows", [150, 3000])
 def test_each_patient_of_a_set_would_have_caused_the_same_change(tmp_path, rows):
@@ -134,6 +135,7 @@ def test_a_refresh_may_not_add_one_patient_to_a_group(tmp_path, sites_with_new_r
     assert bool(sites.refusal("weight ~ a")) == bool(sites_with_new_rows)
 
 
+@pytest.mark.slow_except("0", "1")
 @pytest.mark.costly
 @pytest.mark.parametrize("seed", range(4))
 def test_no_observer_can_combine_the_weights_of_a_random_series(tmp_path, seed):

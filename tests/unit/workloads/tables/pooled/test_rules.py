@@ -32,6 +32,7 @@ def with_one_aged_fifty():
     return tables
 
 
+@pytest.mark.slow_except("False")
 @pytest.mark.costly
 @pytest.mark.parametrize("is_complete", [True, False])
 def test_ordinary_analyses_follow_each_other(tmp_path, is_complete):

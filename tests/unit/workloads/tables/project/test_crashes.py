@@ -84,6 +84,7 @@ async def test_a_committed_job_repeats_its_sums_after_the_ledger_has_grown(sites
     assert {sites.history(site).read().committed.sequence for site in SITES} == {2}
 
 
+@pytest.mark.slow_except("1", "3")
 @pytest.mark.costly
 @pytest.mark.parametrize("seed", range(1, 7))
 async def test_of_two_analyses_at_once_at_most_one_sends_sums(sites, seed):
