@@ -28,7 +28,8 @@ TORCH_TESTS := $(patsubst %,tests/adapters/test_%.py,scripts script_alone script
 FRAMEWORK_TESTS := $(patsubst %,tests/adapters/test_%.py,bases_at_members federate_lightning federate_transformers progress monai)
 REAL_PROJECT := tests/integration/federation/test_project_jobs.py::test_an_analysis_equals_that_of_the_files_and_the_sites_know_who_asked
 REFUSAL_TESTS := tests/unit/agent tests/unit/client/policy tests/integration/agent/test_running.py \
-  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT)
+  $(patsubst %,tests/integration/federation/test_%.py,budget code mandates refusals) $(REAL_PROJECT) \
+  --deselect tests/integration/federation/test_mandates.py::test_no_task_of_
 LOWEST_TESTS := $(addprefix tests/unit/,protocol workloads/trees/boosting client/datasets workloads/tables operator/adapters/kube repo/test_library_internals.py) \
   tests/contract tests/released/test_algorithms.py tests/released/test_federation.py
 DISTRIBUTIONS := protocol operator images/client images/aggregator cli

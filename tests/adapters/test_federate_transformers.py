@@ -110,6 +110,7 @@ def test_the_schedule_continues_and_its_end_is_an_error():
     assert [result.metrics["learning_rate"] for result in job.results.values()] == pytest.approx([0.1, 0.07, 0.04])
 
 
+@pytest.mark.slow_except("random-2", "sequential-1")
 @pytest.mark.parametrize("accumulation", [1, 2])
 @pytest.mark.parametrize("order", ["random", "sequential"])
 def test_a_round_continues_the_epoch(order, accumulation):

@@ -58,6 +58,7 @@ def trained(trainer, epochs=6):
     return {name: params[name] + update.delta[name] for name in params}, update
 
 
+@pytest.mark.slow_except("image-classifier-timm-parameters0-whole", "text-classifier-bert-parameters3-lora")
 @pytest.mark.matrix
 @pytest.mark.parametrize("lora", [None, {"rank": 2}], ids=["whole", "lora"])
 @pytest.mark.parametrize(
@@ -93,6 +94,7 @@ def test_a_classifier_learns_and_a_pipeline_gives_its_loss(base, tmp_path, name,
         assert next(iter(trainer.make_loader("test", 1)))["pixel_values"].shape[2:] == (parameters["imageSize"],) * 2
 
 
+@pytest.mark.slow_except("gpt2-whole", "llama-lora")
 @pytest.mark.parametrize("lora", [None, {"rank": 4}], ids=["whole", "lora"])
 @pytest.mark.parametrize("kind", ["gpt2", "llama"])
 def test_a_language_model_has_the_loss_of_transformers_over_the_tokens_of_answers(base, tmp_path, kind, lora):

@@ -206,6 +206,7 @@ def test_sparse_gradients_accumulate_too():
     assert_equals_alone(own)
 
 
+@pytest.mark.slow_except("round-Adam", "groups-wrapper", "frozen-Lookahead")
 @pytest.mark.parametrize("optimizer", ["Adam", "wrapper", "Lookahead"])
 @pytest.mark.parametrize("test", ["round", "groups", "frozen"])
 def test_a_layer_is_unfrozen_in_a_later_round(optimizer, test):

@@ -121,7 +121,7 @@ def contradicting_fields(spec):
 
 
 ONE_SERVER = settings(
-    max_examples=int(__import__("os").environ.get("N", "150")),
+    max_examples=3 * settings().max_examples // 2,
     deadline=None,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )

@@ -8,6 +8,7 @@ from tests.support.forks.starts import forking, is_forked
 from tests.support.runs import FEDJOB, Folder, fedjob, live_run
 
 
+@pytest.mark.slow
 def test_a_forked_run_gives_the_digests_of_a_cold_one(tmp_path):
     if not is_forked([FEDJOB]):
         pytest.skip("all programs start cold")

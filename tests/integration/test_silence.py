@@ -49,6 +49,7 @@ def silent(run: LiveRun) -> dict[int, bool]:
     return {entry.client: entry.left_out for entry in run.folder.status().clients.silent or ()}
 
 
+@pytest.mark.slow_except("member")
 @pytest.mark.parametrize("place", ["process", "member"])
 def test_a_stopped_party_is_left_out_until_it_speaks_and_a_busy_one_is_awaited(place, tmp_path):
     (tmp_path / "hold-3").touch()
@@ -77,6 +78,7 @@ def test_a_stopped_party_is_left_out_until_it_speaks_and_a_busy_one_is_awaited(p
     assert f"client {FROZEN} is no longer silent" in run.output
 
 
+@pytest.mark.slow
 def test_without_leave_out_a_stopped_client_is_named_and_awaited(tmp_path):
     with four_clients(tmp_path, "process", rounds=1, roundPolicy={"minReports": 3}) as (run, clients):
         clients[FROZEN].suspend()

@@ -119,6 +119,7 @@ sys.addaudithook(watch)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.cold
 def test_each_file_is_parsed_once_and_without_pandas(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(WATCHER)

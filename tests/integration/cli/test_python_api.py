@@ -128,6 +128,7 @@ def test_a_data_frame_gives_the_predictions_of_its_file(tmp_path):
     assert 1 < age["ratio_low"] < age["odds_ratio"] < age["ratio_high"]
 
 
+@pytest.mark.slow
 def test_the_guide_runs_as_a_script_without_a_guard(tmp_path):
     code = [block for block in blocks(ROOT / "docs/training/python.md", "python") if "submit" not in block]
     command(sys.executable, shutil.copy(ROOT / "examples/60-study/make_data.py", tmp_path))

@@ -1,5 +1,7 @@
 """The report of each workload in a real browser that is as narrow as a phone."""
 
+import pytest
+
 import fedjob
 from fedjob_operator._report.assembly import report_of
 from fedjob_operator._report.job_results import JobResults
@@ -57,6 +59,7 @@ def reports(folder):
     yield "fine-tuning", fedjob.Report(report_of(JobResults(job=job, records=records, preparation=None, tensors={})))
 
 
+@pytest.mark.slow
 def test_reports_can_be_read_on_a_phone_and_do_not_scroll_on_a_desktop(tmp_path):
     pages = {name: report.to_text() for name, report in reports(tmp_path)}
     on_phone = []

@@ -27,6 +27,7 @@ class Walker(Stateful):
 """
 
 
+@pytest.mark.slow_except("kept0-False")
 @pytest.mark.parametrize(("kept", "is_complete"), [(["calls"], False), (["calls", "generator"], True)])
 def test_a_state_dict_that_lacks_a_generator_is_refused(tmp_path, kept, is_complete):
     (tmp_path / "walker.py").write_text(f"KEPT = {kept}{TRAINER}")

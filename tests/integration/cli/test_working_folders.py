@@ -121,6 +121,7 @@ def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, comm
     assert 'inputs: ["weights.bin"]' in done.stderr
 
 
+@pytest.mark.slow_except("caching.py")
 @pytest.mark.parametrize("trainer", ["caching.py", "caching:Client"])
 def test_a_trial_names_the_input_that_its_copy_lacks_and_the_users_line(tmp_path, trainer):
     file = a_project(tmp_path, trainer=trainer)

@@ -32,6 +32,11 @@ def assert_equals_an_ordinary_study(analysis, table, formula, **settings):
     assert analysis.result.regression.parameters == ordinary.regression.parameters
 
 
+@pytest.mark.slow_except(
+    "ill ~ age + ward + strata(.site)-settings1",
+    "marker ~ age + (1 | .site)-settings7",
+    "Surv(pulse, ill) ~ age + strata(.site)-settings8",
+)
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [
@@ -119,6 +124,7 @@ def test_no_flag_tells_the_values_of_the_only_woman_of_a_site(tmp_path):
     np.testing.assert_equal(*flags)
 
 
+@pytest.mark.slow_except("1-ill ~ marker-settings1", "2.2-ill ~ marker-settings1")
 @pytest.mark.parametrize(
     ("formula", "settings"),
     [("ill ~ marker", {}), ("ill ~ marker", {"subset": WOMEN}), ("ill ~ age", {"subset": "marker > 48"})],
