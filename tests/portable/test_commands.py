@@ -17,6 +17,7 @@ MINIMAL = REPOSITORY / "examples" / "01-minimal.yaml"
 SMALL = ("--set", "spec.clientGroups[0].replicas=2", "--set", "spec.rounds=4")
 
 
+@pytest.mark.slow
 def test_a_job_that_is_stopped_and_resumed_from_python_has_the_usual_digests(laptop, tmp_path):
     laptop.fedjob("run", MINIMAL, *SMALL, "--dir", "usual", PYTHONPATH="").ends()  # with all facilities
     usual, folder = Folder(tmp_path / "usual"), Folder(tmp_path / "run")
@@ -65,6 +66,7 @@ def test_a_killed_run_leaves_no_program_and_logs_in_utf8(laptop, tmp_path):
     assert "Łódź" in Folder(tmp_path / "run").log("client-0")
 
 
+@pytest.mark.slow
 def test_a_trial_trains(laptop, tmp_path):
     assert "train: 10 examples" in laptop.fedjob("try", held_job(tmp_path, {"replicas": 1})).ends()
 
@@ -74,6 +76,7 @@ def test_a_name_outside_the_code_page_is_printed(laptop, tmp_path):
     assert "minimal is valid" in laptop.fedjob("validate", "Łódź.yaml").ends()
 
 
+@pytest.mark.slow
 def test_the_lab_serves_and_stops(laptop):
     client, aggregator, metrics = free_ports(3)
     ports = ("--client-port", client, "--aggregator-port", aggregator, "--metrics-port", metrics)

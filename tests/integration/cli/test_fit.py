@@ -98,6 +98,7 @@ def test_a_mistyped_column_names_the_frame(frames):
         fedjob.fit("ill ~ aeg", frames)
 
 
+@pytest.mark.slow
 def test_threads_get_their_own_results():
     formulas = ["ill ~ age", "ill ~ sex"]
     with ThreadPoolExecutor() as threads:

@@ -15,6 +15,7 @@ from pathlib import Path
 from select import select
 
 import psutil
+import pytest
 
 from tests.integration.cli.test_run import SMALL
 from tests.support.cluster.access import Access
@@ -82,6 +83,7 @@ def terminal(command: list[str], cwd: Path) -> Iterator[Terminal]:
         shown.close()
 
 
+@pytest.mark.slow
 def test_a_terminal_shows_a_live_bar_with_round_accuracy_and_loss(tmp_path):
     file = write_manifest(tmp_path, SMALL)
     with terminal([FEDJOB, "run", str(file)], tmp_path) as shown:

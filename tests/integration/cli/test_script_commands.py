@@ -14,6 +14,7 @@ def file(tmp_path):
     return tmp_path / "project/job.yaml"
 
 
+@pytest.mark.slow
 def test_a_draft_runs_from_any_folder_and_keeps_its_arguments(tmp_path, file):
     done = fedjob("run", file, "--dir", "run", cwd=tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -77,6 +77,7 @@ def test_without_shared_memory_the_arrays_are_sent(start, monkeypatch):
     assert np.all(delta["w"] == 2)
 
 
+@pytest.mark.slow
 def test_a_script_keeps_no_copy_of_a_large_model_and_starts_again_if_that_is_needed(start):
     client = start(17_000_000)
     (first_process,) = client.processes()

@@ -49,6 +49,7 @@ def join(stack, folder, invitation):
     return stack.enter_context(Daemon(folder, "bash", "-c", script, XDG_STATE_HOME=str(folder)))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_guides_lead_to_the_pooled_estimates_without_a_file_by_hand(tmp_path):
     home, sites = tmp_path / "coordinator", [tmp_path / name for name in SITES]

@@ -3,6 +3,7 @@
 import re
 
 import psutil
+import pytest
 from jupyter_client.manager import start_new_async_kernel
 
 import fedjob
@@ -11,6 +12,7 @@ from tests.support.notebooks import execute_example
 from tests.support.runs import environment
 
 
+@pytest.mark.slow
 def test_the_example_goes_from_tables_to_a_report(tmp_path):
     shown = execute_example(tmp_path, without=("torch", "cluster"))
     assert "<table>" in shown["study.survey()"]

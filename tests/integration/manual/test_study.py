@@ -74,6 +74,7 @@ def test_three_commands_lead_from_the_files_to_the_pooled_estimates(folder):
     assert report["methods"] in html.unescape((folder / "study-report.html").read_text("utf-8"))
 
 
+@pytest.mark.slow
 def test_files_in_four_formats_give_the_example_and_name_each_guess(tmp_path):
     shutil.copytree(EXAMPLE, tmp_path / "examples/60-study")
     output = follow("tables.md", tmp_path)
