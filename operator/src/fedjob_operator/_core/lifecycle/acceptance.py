@@ -14,18 +14,16 @@ from dataclasses import replace
 from typing import Final
 
 from fedjob_operator._api.accepted_spec import spec_record
-from fedjob_operator._api.code import needs_preparation
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, built_in_model, layout, num_clients, traits
-from fedjob_operator._api.settings import JobSettings
+from fedjob_operator._api.resolve import algorithm_title, layout, num_clients, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, training_end
-from fedjob_operator._api.status_pods import Images, Startup
+from fedjob_operator._api.status_pods import Startup
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.federation.admission import hold
 from fedjob_operator._core.lifecycle.continuation import with_record
+from fedjob_operator._core.lifecycle.images import images_of
 from fedjob_operator._core.lifecycle.preparation import prepare_code
 from fedjob_operator._core.scheduling.startup import begin_startup, suspending
 from fedjob_operator._core.state.actions import CheckPods, ListSites
@@ -43,7 +41,7 @@ from fedjob_operator._validation.rules import unsupported_on_cluster
 from fedjob_operator._validation.tables import table_problems
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
+from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol.aggregator_api import AggregatorState
 
 MAX_COUNT: Final = 10**12
@@ -163,34 +161,6 @@ def as_accepted(job: FederatedJob, platform: Platform) -> FederatedJob:
     if not status.layout and status.volume is None:
         update["accepted_by"] = __version__
     return job.model_copy(update={"status": status.model_copy(update=update)})
-
-
-def images_of(spec: FederatedJobSpec, defaults: Images, settings: JobSettings) -> Images:
-    """Return the images of a job that is accepted now. Only an upgrade to another protocol changes them."""
-    code = spec.code
-    # The operator never sees code from Git, so that gets the image with the most libraries.
-    needs_torch = (code is not None and (code.torch or code.git is not None)) or rules_of(spec).uses_torch
-    update: dict[str, object] = {"protocol": PROTOCOL_VERSION}
-    if needs_torch and settings.client_torch:
-        update["client_torch"] = settings.client_torch.image
-        update["client_torch_cpu"] = settings.client_torch_cpu.image if settings.client_torch_cpu else None
-        update["client_fake_gpu"] = settings.gpu.fake_image
-    # Also without GPUs, which an edit may add.
-    update["client_gpu"] = _gpu_image(spec, settings, needs_torch=needs_torch) or defaults.client
-    if needs_preparation(code):
-        update["code"] = settings.code.image
-    return defaults.model_copy(update=update)
-
-
-def _gpu_image(spec: FederatedJobSpec, settings: JobSettings, *, needs_torch: bool) -> str | None:
-    """Return the smallest image in which the job can use a GPU; ``None`` if there is none."""
-    library = built_in_model(spec).gpu_library
-    with_torch = settings.client_torch.image if settings.client_torch else None
-    if needs_torch or library == "torch":
-        return with_torch
-    if library == "numba" or spec.code is not None:
-        return settings.gpu.image or with_torch
-    return None
 
 
 def check_pods(context: Context) -> Step | None:

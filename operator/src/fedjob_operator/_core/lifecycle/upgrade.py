@@ -13,7 +13,7 @@ from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status import FederatedJobStatus, has_opened_round_1, training_end
 from fedjob_operator._api.types import ConditionType
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.lifecycle.acceptance import images_of
+from fedjob_operator._core.lifecycle.images import images_of
 from fedjob_operator._core.scheduling.pods import release_pods, remaining_pods
 from fedjob_operator._core.scheduling.startup import begin_startup, without_attempt
 from fedjob_operator._core.state.clients import has_external

@@ -76,16 +76,16 @@ class CsvFile:
         if isinstance(settings.classes, tuple):
             wanted = replace(wanted, categorical=frozenset({grid.key(self.label)}))
         refuse_identifying(grid, [self.label, *self._features], self._form, wanted, ("label", "features"))
+        self._x = matrix(grid, self._features, self._form, self._notes)
 
     def examples(self) -> Split:
-        """Return all rows; raise `DataError` for a cell that is no number, or no class."""
+        """Return all rows; raise `DataError` for a label that is no number, or no class."""
         grid = self.grid
-        x = matrix(grid, self._features, self._form, self._notes)
         y = _targets(grid, self.label, self._settings, self._form, self._notes)
         has_names = grid.names is not None
         label = grid.name(self.label) if has_names else None
         return Split(
-            x=x,
+            x=self._x,
             y=y,
             image=self._settings.image,
             names=tuple(map(grid.name, self._features)) if has_names else None,
