@@ -2111,7 +2111,8 @@ spec:
                   vectorize:
                     description: Train the clients that share a pod or process (`clientsPerPod`)
                       together, as one computation. The result differs only by rounding.
-                      Default false.
+                      Only built-in models do so; a custom trainer keeps its ordinary
+                      loop. Default false.
                     type: boolean
                 type: object
               ttlSecondsAfterFinished:
