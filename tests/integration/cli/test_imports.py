@@ -25,6 +25,7 @@ NEVER = {
     "fedjob_aggregator",
     "kopf",
     "kubernetes",
+    "ml_dtypes",
     "numba",
     "pandas",
     "pathspec",
@@ -82,3 +83,8 @@ def test_a_study_loads_only_what_it_uses(tmp_path):
 def test_our_unwanted_modules_exist():
     ours = {name for names in UNWANTED.values() for name in names if name.startswith("fedjob")}
     assert [name for name in ours if find_spec(name) is None] == []
+
+
+def test_client_and_aggregator_start_without_the_libraries_that_take_most_of_a_second(tmp_path):
+    loaded = modules_of(tmp_path, "import fedjob_aggregator._app, fedjob_client._program.service")
+    assert loaded & {"ml_dtypes", "numba", "pandas"} == set()

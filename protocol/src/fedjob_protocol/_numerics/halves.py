@@ -16,7 +16,6 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 import numpy as np
-from ml_dtypes import bfloat16
 
 from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.tensors import (
@@ -71,7 +70,11 @@ def widened(array: AnyArray) -> AnyArray:
 
 
 def _numbers(half: AnyArray) -> AnyArray:
-    return half.view(bfloat16) if half_type(half) is DType.BF16 else half
+    if half_type(half) is not DType.BF16:
+        return half
+    from ml_dtypes import bfloat16  # noqa: PLC0415 - it takes 0.7 s, and most jobs have no such tensor
+
+    return half.view(bfloat16)
 
 
 def difference(weights: AnyArray, base: AnyArray) -> Values:

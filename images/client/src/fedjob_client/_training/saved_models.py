@@ -7,12 +7,12 @@ from typing import Final
 
 import numpy as np
 import safetensors
-from ml_dtypes import bfloat16
 
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
+from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._numerics.state_dict import as_floats
-from fedjob_protocol._numerics.tensors import Block
+from fedjob_protocol._numerics.tensors import Block, DType
 
 TYPES: Final = {
     "BOOL": "?",
@@ -45,7 +45,7 @@ def decode_saved(data: Block) -> Params:
 
 def _array(name: str, dtype: str, data: bytes) -> Array:
     if dtype == "BF16":
-        return np.frombuffer(data, bfloat16).astype(np.float32)
+        return widened(np.frombuffer(data, DType.BF16.numpy))
     if dtype not in TYPES:
         raise Refusal(ErrorCode.WRONG_DTYPE, f"tensor {quote(name)} is {dtype}; save it as F16, BF16 or F32")
     return np.frombuffer(data, TYPES[dtype])
