@@ -12,7 +12,6 @@ import platform
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from datetime import datetime
 from typing import Final, TypeVar
 
@@ -24,7 +23,6 @@ from fedjob_aggregator._aggregation.budget import ClientBudget
 from fedjob_aggregator._aggregation.downloads import Downloads
 from fedjob_aggregator._aggregation.elements import Base, MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator._aggregation.folding import WeightedSums
-from fedjob_aggregator._aggregation.holding import HeldUpdates
 from fedjob_aggregator._aggregation.next_model import files_of, initial_data, step_from
 from fedjob_aggregator._aggregation.own_class import OwnClass
 from fedjob_aggregator._aggregation.query_totals import QueryTotal
@@ -37,7 +35,6 @@ from fedjob_aggregator._rounds.state import Attempt, weight
 from fedjob_aggregator._rounds.views import make_record
 from fedjob_aggregator._storage.checkpoints import CheckpointStore, inheritable
 from fedjob_aggregator._storage.provenance_history import ProvenanceHistory
-from fedjob_aggregator._storage.staging import Sink
 from fedjob_aggregator._storage.state_history import StateHistory
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol._codes.routes import __version__
@@ -82,9 +79,7 @@ class Writer:
         self._step: RoundStep | None = None
         self._totals: AttemptTotals | None = None
         self._initial: VerifiedUpload | None = None
-        self._holds_updates = False
-        self._held: list[Sink] = []
-        """The uploads that stay open until their round has ended."""
+        """The upload of round 0, which stays open until that has ended."""
         self.downloads = Downloads(store, kernels)
         self.own_class = own_class
         self._states = StateHistory()
@@ -117,19 +112,16 @@ class Writer:
         model = Tensors.of(step.state.model)
         return Base(digest=digest, model=model, halves=halves, largest_half=largest, kernels=self._kernels)
 
-    def start_attempt(
-        self, spec: RoundSpec, step: RoundStep | None = None, *, holds_updates: bool = False
-    ) -> "asyncio.Future[None]":
-        """Start without updates. With ``holds_updates``, they are added only in the commit.
+    def start_attempt(self, spec: RoundSpec, step: RoundStep | None = None) -> "asyncio.Future[None]":
+        """Start without updates.
 
         Raises:
             MemoryError: There is no memory for the sums.
             OSError: There is no disk space for the spool.
         """
-        self._release_uploads()
-        self._holds_updates = holds_updates
+        self._release_initial()
         step = step or self.next_step(spec, load_for_round(spec, self.own_class))
-        return self._perform_on_sums(lambda: self._reset(step, spec, holds_updates=holds_updates))
+        return self._perform_on_sums(lambda: self._reset(step, spec))
 
     def fold(self, upload: VerifiedUpload, fold: Fold) -> "asyncio.Future[None]":
         """Add an update; in round 0, keep it as the initial model.
@@ -137,10 +129,8 @@ class Writer:
         Raises:
             OSError: It cannot be read or stored; the attempt is lost.
         """
-        if fold.round == 0 or self._holds_updates:
-            upload.staged.is_held = True
-            self._held.append(upload.staged)
         if fold.round == 0:
+            upload.staged.is_held = True
             self._initial = upload
             return self.perform(lambda: None)  # done once the earlier actions are
         return self._perform_on_sums(lambda: self._add(upload, fold))
@@ -203,7 +193,7 @@ class Writer:
 
     def end_round(self) -> None:
         """Free the resources that are not needed after a round."""
-        self._release_uploads()
+        self._release_initial()
         _ = self._perform_on_sums(self._drop_updates)
 
     def stop(self) -> None:
@@ -230,24 +220,16 @@ class Writer:
             done.set_exception(error)
         return done
 
-    def _release_uploads(self) -> None:
-        """Close the held uploads, once no action reads them."""
-        held = self._held
-        self._held = []
+    def _release_initial(self) -> None:
+        """Close the upload of round 0, once no action reads it."""
+        initial = self._initial
         self._initial = None
-
-        def close(_done: object = None) -> None:
-            for sink in held:
-                sink.close()
-
-        if held and self._num_waiting:
-            self.perform(lambda: None).add_done_callback(close)
-        else:
-            close()
+        if initial is not None:
+            self.perform(lambda: None).add_done_callback(lambda _: initial.staged.close())
 
     # In the thread, or on the event loop while the thread is idle
 
-    def _reset(self, step: RoundStep | None, spec: RoundSpec, *, holds_updates: bool) -> None:
+    def _reset(self, step: RoundStep | None, spec: RoundSpec) -> None:
         """Prepare empty totals, in the memory of the last round's sums if their tensors are the same."""
         self._step = step
         if step is None:
@@ -257,10 +239,6 @@ class Writer:
         if layout.keeps_updates:
             self._drop()
             self._totals = AttemptTotals(layout, Spool(self._store.staging_folder, layout.weighted))
-            return
-        if holds_updates:
-            self._drop()
-            self._totals = AttemptTotals(layout, HeldUpdates(layout.weighted, self._kernels, spec.scale_bits))
             return
         if not isinstance(sums, WeightedSums) or sums.schema != layout.weighted:
             self._drop()
@@ -299,8 +277,6 @@ class Writer:
             self._check_rows(sum(update.examples for update in attempt.folded.values()), sites)
         totals = self._totals.read(weights, spec.num_clients or len(spec.participants))
         checkpoint = self._step.finish(totals)
-        if isinstance(self._totals.updates, HeldUpdates):
-            checkpoint = replace(checkpoint, model=self._totals.updates.fused(self._step, checkpoint.model))
         has_noise = bool(spec.privacy and spec.privacy.differential)
         is_only_masked = seeds is not None and not has_noise
         negative = negative_variances(self._store.possible_variances, self._step.state, totals, checkpoint.model)

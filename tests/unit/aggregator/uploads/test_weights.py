@@ -7,8 +7,6 @@ import aiohttp
 import numpy as np
 import pytest
 
-from fedjob_aggregator._aggregation import kernels
-from fedjob_aggregator._aggregation.holding import HeldUpdates
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._training.encoding import arrays_of, encode_update, encode_weights, without_weights
@@ -89,7 +87,7 @@ async def run_round(api, number, forms, largest=0.0, **changes):
         (2, 0.0, {"name": "FedAvg", "parameters": {"clipNorm": 0.5}}, {}),
         (3, 0.0, {"name": "Median"}, {}),
     ],
-    ids=["held", "held on disk, with a large value", "folded", "clipped", "robust"],
+    ids=["in memory", "on disk, with a large value", "large value", "clipped", "robust"],
 )
 async def test_weights_give_the_digest_of_differences_in_half_the_bytes(tmp_path, clients, largest, strategy, settings):
     mixed = [CHECKPOINT] + [HALVED] * (clients - 1)
@@ -103,34 +101,6 @@ async def test_weights_give_the_digest_of_differences_in_half_the_bytes(tmp_path
     assert records[0]["digest"] == records[1]["digest"]
     whole, halved, *_ = (update["bytes"] for update in records[1]["contributors"])
     assert halved < 0.51 * whole
-
-
-@pytest.mark.costly
-async def test_the_fused_kernel_gives_the_digest_of_the_general_way(tmp_path, monkeypatch):
-    averaged, calls = kernels.averaged, []
-    monkeypatch.setattr(kernels, "averaged", lambda *arguments: calls.append(1) or averaged(*arguments))
-    digests = set()
-    for smallest in (1 << 40, 0):
-        monkeypatch.setattr("fedjob_aggregator._aggregation.holding.FUSED_BYTES", smallest)
-        async with running(tmp_path / str(smallest)) as api:
-            api.service._writer._kernels.current = kernels
-            await start(api)
-            digests.add((await run_round(api, 1, [HALVED, CHECKPOINT, HALVED]))["digest"])
-        assert bool(calls) is (smallest == 0)
-    assert len(digests) == 1
-
-
-@pytest.mark.parametrize(("halves", "clients", "is_held"), [(None, 2, True), (None, 3, False), (HALVES, 3, True)])
-async def test_updates_are_held_only_if_they_are_no_larger_than_sums(tmp_path, halves, clients, is_held):
-    async with running(tmp_path) as api:
-        await start(api, halves)
-        await api.open(1, clients=clients)
-        await send(api, 1, 0, trained(await download(api, HALVED), 0))
-        area = api.service._receiver._area
-        assert isinstance(api.service._writer._totals.updates, HeldUpdates) is is_held
-        assert len(area._in_memory) == is_held
-        await api.open(1, clients=clients, attempt=2)
-        assert not area._in_memory
 
 
 async def test_a_party_verifies_the_whole_checkpoint_and_rounds_it_to_the_same_bits(tmp_path):

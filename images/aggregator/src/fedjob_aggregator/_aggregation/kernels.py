@@ -1,27 +1,21 @@
 """The inner loops of aggregation in Numba: scan an update, add it to the sums, and convert weights of 16 bits.
 
 Importing this module compiles the first two or loads them from the cache, which takes a second. The others wait for
-their first use, since most jobs have neither 16 bits nor a large model. Imported only by
+their first use, since most jobs have no 16 bits. Imported only by
 `fedjob_aggregator._aggregation.accumulator`, after ``NUMBA_CACHE_DIR`` is set.
 
 All loops release the interpreter's lock and vectorise: the scan is an integer maximum instead of a test for NaN with a
 boolean, and the fold has no reduction (measured: either would cost more than half of the speed).
 """
 
-from collections.abc import Sequence
-from typing import Final
-
 import numpy as np
 import numpy.typing as npt
 from numba import float32, int64, njit, types, uint32, void
 
 from fedjob_protocol._numerics.array_types import AnyArray
-from fedjob_protocol._numerics.fixed_point import divisor, factor
 from fedjob_protocol._numerics.tensors import DType
 
 _VALUES = types.Array(float32, 1, "C", readonly=True)
-_STRIP: Final = 2048
-"""Elements whose sums stay in the first cache."""
 _SUMS = types.Array(int64, 1, "C")
 
 
@@ -56,20 +50,6 @@ def difference(weights: AnyArray, base: npt.NDArray[np.float32]) -> npt.NDArray[
     steps = np.empty(base.size, np.float32)
     _subtract(weights.view(np.uint16), base, steps, weights.dtype == DType.BF16.numpy)
     return steps
-
-
-def averaged(
-    base: npt.NDArray[np.float32], updates: Sequence[AnyArray], weights: Sequence[int], scale_bits: int
-) -> npt.NDArray[np.float32]:
-    """Return the base plus the weighted mean of some updates, with the bits that `fixed_point` defines.
-
-    An update is a difference in float32, or weights in 16 bits. All its values have to fit into the sums.
-    """
-    out = np.empty_like(base)
-    data = tuple(update.view(np.uint16) for update in updates)
-    are_bfloat16 = tuple(update.dtype == DType.BF16.numpy for update in updates)
-    _average(out, base, data, are_bfloat16, tuple(weights), factor(scale_bits), divisor(sum(weights), scale_bits))
-    return out
 
 
 @njit()
@@ -131,33 +111,3 @@ def _subtract(
     else:
         for index in range(bits.size):
             out[index] = _from_float16(weights[index]) - _from_float16(_to_float16(bits[index]))
-
-
-@njit(cache=True, nogil=True, error_model="numpy")  # without the test for a division by zero, the loop vectorises
-def _average(
-    out: npt.NDArray[np.float32],
-    base: npt.NDArray[np.float32],
-    updates: tuple[npt.NDArray[np.uint16], ...],
-    are_bfloat16: tuple[bool, ...],
-    weights: tuple[int, ...],
-    scale: float,
-    total: float,
-) -> None:  # pragma: no cover - compiled
-    sums = np.zeros(_STRIP, np.int64)
-    differences = np.empty(_STRIP, np.float32)
-    for begin in range(0, base.size, _STRIP):
-        before = base[begin : begin + _STRIP]
-        for number in range(len(updates)):
-            update = updates[number]
-            if update.size == base.size:
-                _subtract(update[begin : begin + _STRIP], before, differences, are_bfloat16[number])
-                steps = differences
-            else:
-                steps = update[2 * begin : 2 * (begin + _STRIP)].view(np.float32)
-            weight = weights[number]
-            for index in range(before.size):
-                sums[index] += np.int64(np.rint(np.float64(steps[index]) * scale)) * weight
-        after = out[begin : begin + _STRIP]
-        for index in range(before.size):
-            after[index] = np.float64(sums[index]) / total + np.float64(before[index])
-            sums[index] = 0

@@ -14,7 +14,6 @@ import numpy as np
 
 from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator._aggregation.folding import WeightedSums
-from fedjob_aggregator._aggregation.holding import HeldUpdates
 from fedjob_aggregator._aggregation.spooling import Spool
 from fedjob_protocol._messages.partial_sums import SUM_BYTES
 from fedjob_protocol._numerics.tensors import Array, DType
@@ -48,11 +47,10 @@ def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
 class AttemptTotals:
     """Adds up plain uploads, partial sums and masked inputs. If a method raises `OSError`, the attempt is lost.
 
-    ``updates`` takes the float32 tensors: it sums them, holds a few until the commit, or keeps each on disk for a
-    robust strategy.
+    ``updates`` takes the float32 tensors: it sums them, or keeps each on disk for a robust strategy.
     """
 
-    def __init__(self, layout: Layout, updates: WeightedSums | HeldUpdates | Spool) -> None:
+    def __init__(self, layout: Layout, updates: WeightedSums | Spool) -> None:
         self.layout = layout
         self.updates = updates
         self._exact = ExactSums(layout.exact, () if layout.keeps_updates else layout.per_site)

@@ -17,7 +17,6 @@ from typing import Any, Final, assert_never
 
 from fedjob_aggregator._aggregation.agreement import DisagreementError
 from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
-from fedjob_aggregator._aggregation.holding import UPDATES_IN_MEMORY, holds_updates
 from fedjob_aggregator._aggregation.strategy_loader import load_for_round, sum_rule
 from fedjob_aggregator._members.registry import Registrations
 from fedjob_aggregator._metrics import MetricsRecorder
@@ -576,12 +575,10 @@ class RoundService:
     def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
         attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
         self._start_timer(attempt)
-        holds = False
         if self._step is not None:
-            holds = holds_updates(attempt, self._step, self.downloads.halves)
             base = self._writer.base_of(attempt.spec, self._step)
-            self._receiver.expect_answers(self._step.layout, base, in_memory=UPDATES_IN_MEMORY if holds else 1)
-        started = self._writer.start_attempt(attempt.spec, self._step, holds_updates=holds)
+            self._receiver.expect_answers(self._step.layout, base)
+        started = self._writer.start_attempt(attempt.spec, self._step)
         started.add_done_callback(lambda future: self._lost_if_failed(future, **attempt_id))
         return started
 

@@ -147,11 +147,11 @@ class StagingArea:
         """Unused pieces of memory, all of one size."""
         self._freed = asyncio.Event()
 
-    def expect(self, update_bytes: int, in_memory: int = 1) -> None:
-        """Prepare for updates of up to this size, with memory for some of them."""
+    def expect(self, update_bytes: int) -> None:
+        """Prepare for updates of up to this size."""
         self._disk_budget = max(MINIMUM_BUDGET_BYTES, UPDATES_ON_DISK * update_bytes)
         if self._fixed_budget is None:
-            self._budget = max(MINIMUM_BUDGET_BYTES, in_memory * update_bytes)
+            self._budget = max(MINIMUM_BUDGET_BYTES, update_bytes)
         self._trim_spares()
 
     async def wait_for_room(self, total_bytes: int) -> None:

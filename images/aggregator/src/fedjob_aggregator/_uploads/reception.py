@@ -497,10 +497,9 @@ class UploadReceiver:
         self._masked_bytes = SUM_BYTES * (tensors.elements + 1)
         self._has_exact_sums = False
 
-    def expect_answers(self, layout: Layout, base: Base | None = None, *, in_memory: int = 1) -> None:
-        """Prepare for the uploads of a round, with memory for some of them. ``base`` is as for `Verifier`."""
+    def expect_answers(self, layout: Layout, base: Base | None = None) -> None:
+        """Prepare for the uploads of a round. ``base`` is as for `Verifier`."""
         self._expect(layout.schema)
-        self._area.expect(self._max_delta_bytes, in_memory)
         self._base = base
         self._masked_bytes = sum(masked_bytes(layout))
         self._has_exact_sums = bool(layout.exact.tensors)

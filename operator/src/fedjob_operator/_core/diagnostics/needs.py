@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 from fedjob_operator._api.resolve import clients_per_round, is_secure, min_reports, over_select, takes_mean, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status_models import ModelSize
-from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 
 CHECKPOINTS: Final = 4
 """On the volume: the newest, the previous and the best one, and one that is being written."""
@@ -63,9 +62,7 @@ def needs(spec: FederatedJobSpec, size: ModelSize) -> Needs:
     state = STATE_COPIES.get(spec.strategy.name, 0) * model
     least_volume = min(LEAST_CHECKPOINTS, spec.rounds + 1) * model + min(LEAST_CHECKPOINTS, spec.rounds) * state
     volume = ample_volume(spec.strategy.name, model) + (model if size.keeps_initial else 0)
-    least_memory = min(SUMS * model, least_uploads)  # a few plain uploads are kept as they are
-    if least_uploads and (is_secure(spec) or differential(spec.privacy, PrivacyUnit.CLIENT)):
-        least_memory = SUMS * model
+    least_memory = SUMS * model if least_uploads else 0
     if not takes_mean(spec.strategy):  # it has no sums, and reads all updates from the volume
         least_memory = 0
         least_volume += least_uploads

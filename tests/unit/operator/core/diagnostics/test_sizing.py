@@ -39,9 +39,9 @@ def after_round_0(job, what=READY, **fields):
     [
         (JOB, False, (3, 6), 2, 2),
         (JOB.rounds(1), False, (2, 6), 2, 2),
-        (JOB.clients(1), False, (3, 6), 1, 2),
-        (JOB, True, (3, 6), 1.5, 1),
-        (JOB.having(training={"updateType": "Int8"}), False, (3, 6), 0.75, 2),
+        (JOB.clients(1), False, (3, 6), 2, 2),
+        (JOB, True, (3, 6), 2, 1),
+        (JOB.having(training={"updateType": "Int8"}), False, (3, 6), 2, 2),
         (JOB.having(privacy={"secureAggregation": {}}), True, (3, 6), 2, 1),
         (JOB.having(strategy={"name": "FedAvgM"}), False, (6, 10), 2, 2),
         (JOB.having(strategy={"name": "FedAdam"}), False, (9, 14), 2, 2),
