@@ -323,11 +323,14 @@ spec:
                     minimum: 0
                     exclusiveMinimum: true
                   updateType:
-                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits.'
+                    description: 'Int8, Int4 and Int2 round the updates and the model''s steps to so many bits for each weight.
+                      Float16 rounds only the updates. Default: nothing is rounded.'
                     type: string
                     enum:
                     - Float16
                     - Int8
+                    - Int4
+                    - Int2
                   localBaseline:
                     description: Each client also trains a model on its data alone. That model stays at the client, and the
                       report compares it with the federated model. Default false.

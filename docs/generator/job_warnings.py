@@ -16,6 +16,10 @@ WARNINGS: Final = {
             "update by more than 1 % of its largest entry. The same holds for the channels of an algorithm, which the "
             "client's log then names."
         ),
+        "UpdatesCut": (
+            "With [`updateType`](../operate/sizing.md), the updates of a tensor were several times as large as in the "
+            "round before, and its grid cut them off. Their mean is scaled up for that, but has lost detail."
+        ),
         "UpdatesNotSmaller": (
             "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
             "aggregation."

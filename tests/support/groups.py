@@ -21,6 +21,8 @@ from fedjob_client.builtin import BuiltinTrainer, make_model
 from fedjob_client.data.dataset import Dataset, Split
 from fedjob_client.settings import Settings
 from fedjob_client.trainer import TrainConfig
+from fedjob_protocol._numerics.grid import Grids
+from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import Device
 
@@ -41,6 +43,9 @@ def updates(turns, base, training, *, clients=None, number=1, **model):
     origin = {"round": number - 1, "digest": "sha256:" + "a" * 64, "modelUrl": URL}
     fields = {"origin": origin, "destination": DESTINATION, "config": training, "clients": clients}
     seeds = {client: 100 * number + client for client in clients}
+    if "updateType" in training:
+        fields["sumRule"] = {"scaleBits": 30, "weighting": "Examples", "participants": 3}
+        model["metadata"] = Grids.first(8, TensorSchema.of_arrays(base), (), is_shared=True).metadata(base)
     task = StepTask.model_validate({"jobUid": "job-1", "round": number, "seeds": seeds, **fields})
     loaded = LoadedModel(digest=origin["digest"], round=number - 1, params=base, **model)
     work = (GroupWork if training.get("vectorize") else RoundWork)(

@@ -301,7 +301,7 @@ class RoundSpec(Message):
     privacy: Privacy | None = Field(default=None, exclude_if=is_absent)
     """Secure sums and differential privacy."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
-    """The type that tensors of an update may have instead of float32."""
+    """The type to which updates are rounded."""
     is_held: bool = Field(default=False, exclude_if=is_absent)
     """Take updates, but do not close until the same request comes without this field. Meanwhile the round before can
     still get its evaluation."""
@@ -504,6 +504,14 @@ class EvaluationReport(Message):
     """In a job on tables: the sums behind the metrics, such as `rows`, `loss` and `correct`."""
 
 
+class Cut(Answer):
+    """The part of a tensor's updates that lay beyond the end of its grid."""
+
+    tensor: Line
+    share: float
+    """Of their sum of squares."""
+
+
 class RoundRecord(Answer):
     """A committed round: one line of the round log."""
 
@@ -559,6 +567,8 @@ class RoundRecord(Answer):
     """With secure sums and without noise: true if the updates add up to zero. No party tells that of its own."""
     overflow: Line | None = Field(default=None, exclude_if=is_absent)
     """A tensor of the model with a value that its type, float16, cannot hold."""
+    cut: Cut | None = Field(default=None, exclude_if=is_absent)
+    """With grids that the clients share: the largest cut of any tensor."""
     negative_variances: tuple[Line, ...] | None = Field(default=None, exclude_if=is_absent)
     """The first of the description's possible variances that the strategy has taken below zero."""
     spending: Spending | None = Field(default=None, exclude_if=is_absent)

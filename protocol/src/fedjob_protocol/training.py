@@ -29,10 +29,17 @@ class Precision(StrEnum):
 
 
 class UpdateType(StrEnum):
-    """Type to which an update is rounded before it is sent. The model keeps its own."""
+    """Type in which updates travel."""
 
     FLOAT16 = "Float16"
     INT8 = "Int8"
+    INT4 = "Int4"
+    INT2 = "Int2"
+
+    @property
+    def integer_bits(self) -> int | None:
+        """The bits of an integer type."""
+        return None if self is UpdateType.FLOAT16 else int(self.removeprefix("Int"))
 
 
 class TrainingSettings(Message):
@@ -60,7 +67,8 @@ class TrainingSettings(Message):
     max_grad_norm: Annotated[Number, Field(gt=0, le=1_000_000)] | None = Field(default=None, exclude_if=is_absent)
     """With PyTorch: clip the gradient of each step to this Euclidean norm, more than 0. Default: no clipping."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
-    """Send updates with 16 bits (Float16) or 8 bits (Int8) for each weight. Default: 32 bits."""
+    """Int8, Int4 and Int2 round the updates and the model's steps to so many bits for each weight. Float16 rounds only
+    the updates. Default: nothing is rounded."""
     local_baseline: StrictBool | None = Field(default=None, exclude_if=lambda value: value is None)
     """Each client also trains a model on its data alone. That model stays at the client, and the report compares it
     with the federated model. Default false."""

@@ -19,7 +19,6 @@ from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT, PIECE_BYTES
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._numerics.tensors import decode, encode
 from fedjob_protocol.aggregator_api import TrainingReport
-from fedjob_protocol.training import TrainingConfig
 from tests.support.cutting_proxy import cutting_proxy
 from tests.support.nginx import needs_nginx, nginx
 from tests.support.outside import hand_started
@@ -208,11 +207,11 @@ async def test_one_line_precedes_all_pieces(tmp_path, update):
 async def test_a_rounded_update_is_resumed_and_audited_as_it_is_sent(tmp_path):
     model = {"w": np.zeros((2001, 2001), np.float32)}
     ones = encode_update({"w": model["w"] + 127}, examples=7, report=TrainingReport())
-    update = narrowed(ones, model, frozenset(model), TrainingConfig(update_type="Int8"))
+    update = narrowed(ones, model, frozenset(model))
     async with connected(tmp_path) as site:
         await site.api.upload(0, body=encode(model))
         await site.api.wait(0)
-        await site.api.open(1, clients=1, updateType="Int8")
+        await site.api.open(1, clients=1, updateType="Float16")
         site.link.up.cuts = [3 * MB]
         target = TARGET.model_copy(update={"upload_url": URL.replace("rounds/0", "rounds/1")})
         await deliver(site, update, target, 1)

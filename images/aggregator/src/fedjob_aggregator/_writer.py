@@ -26,7 +26,7 @@ from fedjob_aggregator._aggregation.folding import WeightedSums
 from fedjob_aggregator._aggregation.next_model import files_of, initial_data, step_from
 from fedjob_aggregator._aggregation.own_class import OwnClass
 from fedjob_aggregator._aggregation.query_totals import QueryTotal
-from fedjob_aggregator._aggregation.round_warnings import is_zero_total, negative_variances
+from fedjob_aggregator._aggregation.round_warnings import is_zero_total, largest_cut, negative_variances
 from fedjob_aggregator._aggregation.spooling import Spool
 from fedjob_aggregator._aggregation.strategy_loader import load_for_round
 from fedjob_aggregator._aggregation.totals import AttemptTotals
@@ -38,13 +38,16 @@ from fedjob_aggregator._storage.provenance_history import ProvenanceHistory
 from fedjob_aggregator._storage.state_history import StateHistory
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol._codes.routes import __version__
+from fedjob_protocol._numerics.grid import GRID_KEY
 from fedjob_protocol._numerics.halves import Halves, halves_among
-from fedjob_protocol._numerics.tensor_description import description_of
+from fedjob_protocol._numerics.tensor_description import ModelDescription, description_of, never_rounded
+from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_protocol._steps.averaging import Averaging, as_algorithm
 from fedjob_protocol._steps.lazy_arrays import Tensors
+from fedjob_protocol._steps.shared_grids import first_grids
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
 from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
@@ -290,8 +293,21 @@ class Writer:
             "confounded": confounding,
             "is_zero_total": is_only_masked and is_zero_total(totals),
             "negative_variances": negative or None,
+            "cut": largest_cut(checkpoint.spreads),
             "discrepancies": discrepancies or None,
         }
+
+    def _first_grids(self, spec: RoundSpec, model: TensorSchema, given: ModelDescription | None) -> dict[str, str]:
+        """Return the metadata with which a job begins to round to grids, if it does. ``given`` is round 0's."""
+        bits = spec.update_type.integer_bits if spec.update_type else None
+        if bits is None:
+            return {}
+        names = [tensor.name for tensor in model.tensors]
+        first = self._store.log.record(0)
+        exact = never_rounded(names, first.description if first else given)
+        algorithm = as_algorithm(load_for_round(spec, self.own_class))
+        has_noise = differential(spec.privacy, PrivacyUnit.CLIENT) is not None
+        return first_grids(bits, model, exact, algorithm, has_noise=has_noise).metadata(names)
 
     def check_states(self, reports: Mapping[int, TrainingReport]) -> None:
         """Raise `StateLostError` if a client has trained without its state."""
@@ -328,6 +344,8 @@ class Writer:
             data, state = files_of(checkpoint)
             extra = checkpoint.metadata
             halves = self.downloads.halves
+        if GRID_KEY not in extra:
+            extra = {**extra, **self._first_grids(attempt.spec, tensors, description)}
         checksummer = self.downloads.checksummer(tensors.total_bytes, halves)
 
         def record(info: CheckpointInfo) -> RoundRecord:

@@ -1,19 +1,12 @@
-"""Updates with 16 or 8 bits for each value: rounding, the file, and reading it as float32.
+"""Updates in ``Float16``: rounding, the file, and reading it as float32.
 
-The file is safetensors. A *narrow* tensor is ``F16`` or ``I8`` instead of ``F32``. The ``F32`` tensor `SCALES` has one
-*scale*, a factor, for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its
-product with its factor in float32. Only the client rounds, and every program that adds updates adds these products. So
-single uploads, partial sums and masked sums give the same model.
-
-``I8`` is rounded up or down at random, with the probabilities that make it unbiased (Alistarh et al., "QSGD", 2017,
-section 3.1, with the largest value of a block as its norm). Rounding to the nearest integer would lose the small steps
-beside a large one in every round.
-
-For example, a block whose largest value is 1.27 has the factor 0.01. Its value 0.123 is sent as 13 with probability
-0.3, and otherwise as 12.
+The file is safetensors. A *narrow* tensor is ``F16`` instead of ``F32``. The ``F32`` tensor `SCALES` has one *scale*, a
+power of two, for each `BLOCK` values of each narrow tensor, in the order of their names. A value stands for its product
+with its scale in float32. Only the client rounds, and every program that adds updates adds these products. So single
+uploads, partial sums and masked sums give the same model.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
@@ -23,14 +16,12 @@ import numpy.typing as npt
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.tensors import DType, Header, TensorSchema, TensorSpec
-from fedjob_protocol.training import UpdateType
 
 SCALES: Final = "__scales__"
 BLOCK: Final = 512
 """Values that share a factor."""
 PIECE: Final = 1 << 18
 """Values that are converted at a time. It is a multiple of the pieces in which `_numerics.clipping` sums."""
-DTYPES: Final[Mapping[UpdateType, DType]] = {UpdateType.FLOAT16: DType.F16, UpdateType.INT8: DType.I8}
 _SMALLEST_SCALE: Final = np.float32(2.0**-100)
 """With at least this factor, no product is a subnormal float, which some processes would flush to zero."""
 
@@ -55,35 +46,19 @@ def _num_blocks(spec: TensorSpec) -> int:
     return -(-spec.elements // BLOCK)  # rounded up
 
 
-def rounded(values: Values, dtype: DType, bits: np.random.BitGenerator) -> tuple[npt.NDArray[Any], Values]:
+def rounded(values: Values) -> tuple[npt.NDArray[np.float16], Values]:
     """Return the narrow values, and the factor of each block. A block with NaN or infinity gets such a factor."""
     padding = -values.size % BLOCK
     padded = np.pad(values, (0, padding)) if padding else values
     blocks = padded.reshape(-1, BLOCK)
     largest = np.maximum(blocks.max(axis=1), -blocks.min(axis=1))
     with np.errstate(all="ignore"):
-        if dtype is DType.F16:
-            # Dividing by a power of two loses no bit. This one takes the largest value just below 2^15, which fits F16.
-            _, exponents = np.frexp(largest)
-            powers_of_two = np.ldexp(np.ones_like(largest), exponents - 15)
-            scales = np.where(np.isfinite(largest), powers_of_two, largest)
-        else:
-            scales = largest / np.float32(127)
-        scales = np.maximum(scales, _SMALLEST_SCALE)
+        # Dividing by a power of two loses no bit. This one takes the largest value just below 2^15, which fits F16.
+        _, exponents = np.frexp(largest)
+        powers_of_two = np.ldexp(np.ones_like(largest), exponents - 15)
+        scales = np.maximum(np.where(np.isfinite(largest), powers_of_two, largest), _SMALLEST_SCALE)
         scaled = blocks / scales[:, None]
-        if dtype is DType.I8:  # floor(12.3 + uniform) is 13 with probability 0.3
-            scaled += _uniform(bits, scaled.size).reshape(scaled.shape)
-            np.clip(np.floor(scaled, out=scaled), -127, 127, out=scaled)
-        return scaled.reshape(-1)[: values.size].astype(dtype.numpy), scales
-
-
-def _uniform(bits: np.random.BitGenerator, count: int) -> Values:
-    """Return numbers between 0 and 1 from raw bits, which unlike NumPy's distributions are the same in all versions."""
-    # Each raw word of 64 bits gives four numbers of 16 bits.
-    numbers = bits.random_raw(count // 4).astype("<u8", copy=False).view("<u2").astype(np.float32)
-    numbers += np.float32(0.5)
-    numbers *= np.float32(2.0**-16)
-    return numbers
+        return scaled.reshape(-1)[: values.size].astype("<f2"), scales
 
 
 def wide_schema(schema: TensorSchema) -> TensorSchema:
@@ -92,7 +67,7 @@ def wide_schema(schema: TensorSchema) -> TensorSchema:
         return schema
     scales = scales_spec(schema.tensors)
     if scales not in schema.tensors:
-        detail = f"F16 and I8 tensors need the F32 tensor {SCALES}, here of shape {list(scales.shape)}"
+        detail = f"F16 tensors need the F32 tensor {SCALES}, here of shape {list(scales.shape)}"
         raise Refusal(ErrorCode.MALFORMED_WEIGHTS, detail)
     specs = (spec for spec in schema.tensors if spec != scales)
     return TensorSchema.of(replace(spec, dtype=DType.F32) if is_narrow(spec) else spec for spec in specs)
@@ -126,14 +101,21 @@ def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Value
 def weighted_pieces(header: Header, read: Read, subtract: Subtract | None = None) -> Iterator[tuple[int, Values]]:
     """Yield the values of a valid upload that get the client's weight: all tensors but the float64 ones, by name.
 
-    Each piece comes with the index of its first element, and is valid until the next one. All but the last have `PIECE`
-    values whatever the tensors are, so that an update's norm has the same bits wherever it is computed.
     An upload of weights, as in `_numerics.halves`, needs ``subtract``.
     """
-    piece = np.empty(min(PIECE, header.schema.elements), np.float32)
+    return in_pieces(_weighted_values(header, read, subtract), header.schema.elements)
+
+
+def in_pieces(parts: Iterable[Values], most: int) -> Iterator[tuple[int, Values]]:
+    """Yield at most so many values in pieces, each with the index of its first element, and valid until the next one.
+
+    All but the last have `PIECE` values whatever the tensors are, so that an update's norm has the same bits wherever
+    it is computed.
+    """
+    piece = np.empty(min(PIECE, most), np.float32)
     begin = 0
     filled = 0
-    for values in _weighted_values(header, read, subtract):
+    for values in parts:
         rest = values
         while rest.size:
             count = min(rest.size, piece.size - filled)

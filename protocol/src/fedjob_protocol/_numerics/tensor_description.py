@@ -82,3 +82,9 @@ def statistics_among(names: Iterable[str], description: ModelDescription | None)
     if description is None:
         return frozenset(name for name in names if name.endswith(STATISTICS))
     return frozenset(description.statistics).intersection(names)
+
+
+def never_rounded(names: Iterable[str], description: ModelDescription | None) -> frozenset[str]:
+    """Return the tensors that travel whole whatever their size, since rounding could make a variance negative."""
+    possible_variances = description.possible_variances if description else None
+    return statistics_among(names, description).union(possible_variances or ())

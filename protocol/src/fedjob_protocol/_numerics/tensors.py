@@ -61,7 +61,7 @@ Block: TypeAlias = bytes | bytearray | memoryview
 
 
 class DType(StrEnum):
-    """Types of tensors that can be averaged. No checkpoint has the narrow ones, see `quantization` and `halves`."""
+    """Types of tensors. No checkpoint has the narrow ones, see `quantization`, `halves` and `rounded_update`."""
 
     F32 = "F32"
     F64 = "F64"

@@ -70,7 +70,7 @@ class StepTask(Message):
     preparation: Preparation | None = None
     """The result of the survey of tables, to store with the initial model."""
     sum_rule: SumRule | None = None
-    """Absent: the round takes single updates only."""
+    """Absent: the round takes single updates only. With `integer_bits` it does so too, and this has their weights."""
     sum_url: Url | None = None
     """Target of a host's partial sums, or of a party's statement that it is ready."""
     queries: QueryPlan | None = Field(default=None, exclude_if=is_absent)
@@ -176,6 +176,12 @@ class StepTask(Message):
         return Inquiry(question=self.question, is_masked=self.masked_attempt is not None, model=self.base)
 
     @property
+    def integer_bits(self) -> int | None:
+        """The bits of each value, if updates are rounded to grids."""
+        update_type = self.config.update_type if self.config else None
+        return update_type.integer_bits if update_type else None
+
+    @property
     def sum_name(self) -> SumName | None:
         """The attempt at a secure sum, if the step is masked."""
         attempt = self.masked_attempt
@@ -195,7 +201,9 @@ class StepTask(Message):
     def settings(self) -> object:
         """All that the answers depend on besides job, round and model."""
         signed_by_parties = (self.base, self.columns, self.agreed_rule) if self.masked_attempt else None
-        return self.purpose, self.question, self.config, self.seed, self.preparation, self.references, signed_by_parties
+        weights = self.agreed_rule if self.integer_bits else None  # an update is weighted before it is rounded
+        work = (self.purpose, self.question, self.config, self.seed, self.preparation, self.references)
+        return *work, signed_by_parties, weights
 
 
 class ClientAnswer(Answer):

@@ -19,6 +19,8 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.grid import Grids
+from fedjob_protocol._numerics.rounded_update import SPREADS, Rounding, spreads_spec
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol._numerics.tensors import Array, DType, TensorSchema, TensorSpec
 from fedjob_protocol._steps.lazy_arrays import Tensors, as_floats, flat_begins
@@ -33,13 +35,18 @@ MAX_EXACT: Final = 1 << 20
 class Layout:
     """Maps channels to tensors and back. Raises `AlgorithmError` if they contradict each other or the traits."""
 
-    def __init__(self, channels: Mapping[str, Channel], model: TensorSchema, traits: Traits) -> None:
+    def __init__(
+        self, channels: Mapping[str, Channel], model: TensorSchema, traits: Traits, grids: Grids | None = None
+    ) -> None:
         _check(channels, traits)
         self.channels = channels
         self._update_schema = model.as_delta()  # the model's tensors, in float32
         self._specs = {name: self._specs_of(name) for name in channels}
         specs = [spec for name in channels for spec in self._specs[name]]
+        specs += spreads_spec(grids)
         self.schema = TensorSchema.of(specs)
+        self.rounding = Rounding(grids=grids, answer=self.schema, has_channels=len(channels) > 1) if grids else None
+        """The form of the uploads, if they are rounded to grids."""
         self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
         self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
         self.per_site = {self._name(name) for name, channel in channels.items() if isinstance(channel, Each)}
@@ -62,7 +69,7 @@ class Layout:
         return tensors
 
     def unpack(self, mean: Callable[[int, int], Floats], exact: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the totals by channel.
+        """Return the totals by channel, and under `SPREADS` those of shared grids.
 
         Args:
             mean: Reads the weighted mean of the float32 tensors, given the index of an element and a count.
@@ -81,7 +88,9 @@ class Layout:
             (spec,) = self._specs[name]
             return read(name, tensor=None, begin=0, count=spec.elements).reshape(spec.shape)
 
-        return {name: total(name, channel) for name, channel in self.channels.items()}
+        totals = {name: total(name, channel) for name, channel in self.channels.items()}
+        is_shared = self.rounding and spreads_spec(self.rounding.grids)
+        return totals | {SPREADS: exact[SPREADS]} if is_shared else totals
 
     def tensor_names(self, channel: str) -> list[str]:
         """Return the names of a channel's tensors in an upload."""

@@ -16,6 +16,8 @@ from pydantic import TypeAdapter
 
 from fedjob_protocol._codes.errors import FedJobError, Refusal
 from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._numerics.grid import Grids, Spread
+from fedjob_protocol._numerics.rounded_update import SPREADS
 from fedjob_protocol._numerics.tensor_description import VARIANCES
 from fedjob_protocol._numerics.tensors import Array, TensorSchema, TensorSpec, compare_schema
 from fedjob_protocol._steps.averaging import Averaging, RobustAveraging
@@ -23,6 +25,7 @@ from fedjob_protocol._steps.checkpoint import stored
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol._steps.lazy_arrays import Tensors, narrowed
 from fedjob_protocol._steps.queries import QueryRun, checked_answer
+from fedjob_protocol._steps.shared_grids import spreads_by_tensor, with_gains
 from fedjob_protocol._steps.tracebacks import is_raised_by, located
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query, Result, Site, State, Totals
@@ -71,20 +74,25 @@ class NextCheckpoint:
     arrays: Tensors
     metadata: Mapping[str, str]
     results: tuple[Result, ...]
+    spreads: Mapping[str, Spread]
+    """The totals by tensor, if the round had shared grids."""
 
 
 class RoundStep:
     """Calls an algorithm for one round, and checks what it returns. Raises `AlgorithmError`."""
 
-    def __init__(self, algorithm: Algorithm, state: State, counted: Mapping[int, int]) -> None:
+    def __init__(
+        self, algorithm: Algorithm, state: State, counted: Mapping[int, int], grids: Grids | None = None
+    ) -> None:
         self.algorithm = algorithm
         self.state = state
+        self.grids = grids
         self.counted = counted
         """For an algorithm with memory at the clients: the last round in which each one's answer has counted."""
         self._schema = Tensors.of(state.model).schema
         with wrap_errors(algorithm):
             check_site_methods(algorithm)
-            self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits)
+            self.layout = Layout(algorithm.ask(state), self._schema, algorithm.traits, grids)
         self._queries = QueryRun(algorithm, state)
 
     def next_query(self, total: Sums | None) -> Query | None:
@@ -107,6 +115,12 @@ class RoundStep:
         """Update the state with the totals of the sites' answers, and return the checkpoint to commit."""
         queried = self._queries.state if self.algorithm.traits.has_queries else self.state
         assert queried is not None  # no answer counts before the queries have ended
+        grids = self.grids
+        spreads = {}
+        if grids is not None and SPREADS in totals.values:
+            spreads = spreads_by_tensor(grids, totals[SPREADS])
+            totals = with_gains(totals, spreads)
+            grids = grids.following(spreads, totals.num_clients)
         with wrap_errors(self.algorithm):
             state: object = self.algorithm.update(queried, totals)
             if not isinstance(state, State):
@@ -124,8 +138,9 @@ class RoundStep:
                 state=state,
                 model=self._rounded(model, schema, statistics=self.state.statistics),
                 arrays=self._rounded(arrays, arrays.schema, statistics=frozenset()),
-                metadata=metadata,
+                metadata=metadata | (grids.metadata(model) if grids else {}),
                 results=self._results(state),
+                spreads=spreads,
             )
 
     def _rounded(self, values: Tensors, schema: TensorSchema, statistics: frozenset[str]) -> Tensors:

@@ -96,7 +96,8 @@ class Job:
             task["preparation"] = as_json(inputs("age"))
         else:
             task["config"] = as_json(analysis.training) | task["config"]
-            opening["updateType"] = analysis.training.update_type
+            task["sumRule"] = {"scaleBits": 30, "weighting": analysis.weighting, "participants": 1}
+        opening["updateType"] = analysis.training.update_type
         if privacy := analysis.config.privacy:
             opening["privacy"] = as_json(privacy)
         if algorithm := analysis.config.algorithm:

@@ -34,7 +34,8 @@ NOISY = {
 
 @pytest.mark.costly
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[pytest.mark.slow] * (name != "Scaffold")) for name in JOBS])
-async def test_a_new_pod_for_each_step_gives_the_results_of_a_process(tmp_path, name):
+async def test_a_new_pod_for_each_step_gives_the_results_of_a_process(tmp_path, monkeypatch, name):
+    monkeypatch.setattr("fedjob_client._tasks.rounded_upload._secret_in", lambda _: b"of one site")
     async with job_at(tmp_path / "process", pods=False, **JOBS[name]) as job:
         expected = await job.results(2)
     async with job_at(tmp_path / "pods", idle_seconds=0, **JOBS[name]) as job:

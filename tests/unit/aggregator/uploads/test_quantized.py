@@ -1,4 +1,4 @@
-"""Updates with 16 or 8 bits, as the client builds them, against the real application."""
+"""Updates in Float16, as the client builds them, against the real application."""
 
 import json
 
@@ -19,14 +19,12 @@ from fedjob_protocol._numerics.accumulator import NumpyKernels
 from fedjob_protocol._numerics.quantization import BLOCK, SCALES
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, encode, xxh3_of
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport, Weighting
-from fedjob_protocol.training import TrainingConfig
 from tests.unit.aggregator.harness import running
 from tests.unit.aggregator.uploads.test_partial_sums import body_of, send
 
 SHAPES = {"a": (3, 7001), "b": (5,), "c": (0, 3), "d": (613, 587), "e": ()}
 MODEL = {name: np.zeros(shape, np.float32) for name, shape in SHAPES.items()}
 SCHEMA = TensorSchema.of_arrays(MODEL)
-KINDS = pytest.mark.parametrize("kind", ["Float16", "Int8"])
 
 
 def plain(client):
@@ -35,8 +33,8 @@ def plain(client):
     return encode_update(arrays, 10, TrainingReport())
 
 
-def narrow(update, kind="Int8", seed=0):
-    return narrowed(update, MODEL, frozenset("ad"), TrainingConfig(update_type=kind, seed=seed))
+def narrow(update):
+    return narrowed(update, MODEL, frozenset("ad"))
 
 
 def file_of(update):
@@ -68,11 +66,10 @@ async def committed(folder, bodies, changes, **options):
 
 
 @pytest.mark.costly
-@KINDS
 @pytest.mark.parametrize("strategy", [{}, {"parameters": {"clipNorm": 8}}, {"name": "Median"}], ids=str)
-async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, kind, strategy):
-    updates = [narrow(plain(client), kind, client) for client in range(3)]
-    bodies, changes = [*map(file_of, updates)], {"strategy": strategy, "updateType": kind, "hasHosts": True}
+async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, strategy):
+    updates = [narrow(plain(client)) for client in range(3)]
+    bodies, changes = [*map(file_of, updates)], {"strategy": strategy, "updateType": "Float16", "hasHosts": True}
 
     def partial_sum(rule):
         total, party = PartialSum(SCHEMA, rule), UpdateSum("", rule, None)
@@ -89,11 +86,10 @@ async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, kin
     assert "name" in strategy or await committed(tmp_path / "host", partial_sum, changes) == expected
 
 
-@KINDS
-def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy(kind):
+def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy():
     rule, excesses = SumRule(scale_bits=40, weighting=Weighting.UNIFORM, participants=3, clip_norm=1.0), []
     for seed in range(6):
-        update, party = narrow(clipped(plain(seed), 1.0), kind, seed), UpdateSum("", rule, None)
+        update, party = narrow(clipped(plain(seed), 1.0)), UpdateSum("", rule, None)
         party.add(0, update)
         squares = (np.square(array, dtype=float).sum() for array in widened_by_hand(file_of(update)).values())
         excesses.append(sum(squares) > 1)
@@ -101,7 +97,7 @@ def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy
     assert any(excesses)
 
 
-@pytest.mark.parametrize(("number", "changes"), [(1, {}), (1, {"updateType": "Float16"}), (0, {"updateType": "Int8"})])
+@pytest.mark.parametrize(("number", "changes"), [(1, {}), (1, {"updateType": "Int8"}), (0, {"updateType": "Float16"})])
 async def test_only_the_type_of_the_job_is_taken_and_never_as_a_model(api, number, changes):
     if number:
         await api.initialise(MODEL)
@@ -116,7 +112,7 @@ DATA_BEGIN = 8 + int.from_bytes(BODY[:8], "little")
 
 def verified(body, step=1 << 20):
     check = DeltaCheck(SCHEMA, NumpyKernels(), 1e9)
-    verifier = Verifier(check, len(body), [DType.I8, DType.F16])
+    verifier = Verifier(check, len(body), [DType.F16])
     for begin in range(0, len(body), step):
         verifier.feed(memoryview(body)[begin : begin + step])
     verifier.finish(xxh3_of(body))
@@ -152,7 +148,7 @@ def with_factor(value):
         (lambda: rewritten("bcead"), ErrorCode.MALFORMED_WEIGHTS, "need the F32 tensor"),
         (lambda: rewritten(**{SCALES: np.ones(3, np.float32)}), ErrorCode.MALFORMED_WEIGHTS, "of shape [745]"),
         (lambda: rewritten([*"bcead", SCALES]), ErrorCode.MALFORMED_WEIGHTS, "order the tensors"),
-        (lambda: rewritten(a=np.ones((7001, 3), np.int8)), ErrorCode.WRONG_SHAPE, "tensor 'a'"),
+        (lambda: rewritten(a=np.ones((7001, 3), np.float16)), ErrorCode.WRONG_SHAPE, "tensor 'a'"),
         (lambda: rewritten([SCALES, *"cead"]), ErrorCode.WRONG_NAMES, "1 tensors are missing"),
         (lambda: BODY[:-8], ErrorCode.MALFORMED_WEIGHTS, "the file has"),
     ],
@@ -165,7 +161,7 @@ def test_an_invalid_update_is_refused_with_its_cause(make, code, text, step):
 
 
 def test_a_few_values_beyond_the_sums_are_noted():
-    assert (verified(rewritten()).limit, verified(with_factor(1e10)).limit) == (np.inf, 1e9)
+    assert (verified(rewritten()).limit, verified(with_factor(1e6)).limit) == (np.inf, 1e9)
 
 
 @settings(max_examples=100, deadline=None)

@@ -17,7 +17,8 @@ from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._messages.partial_sums import SumEntry
 from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.halves import Halves
-from fedjob_protocol._numerics.quantization import is_narrow, weighted_pieces
+from fedjob_protocol._numerics.quantization import in_pieces, is_narrow, weighted_pieces
+from fedjob_protocol._numerics.rounded_update import Rounding
 from fedjob_protocol._numerics.tensors import DType, Header
 from fedjob_protocol._steps.lazy_arrays import Tensors
 
@@ -50,6 +51,12 @@ class VerifiedUpload:
     """Largest absolute value that fits into the sums; infinity if all values do."""
     base: Base | None = None
     """The model to subtract, if the upload has weights in 16 bits."""
+    rounding: Rounding | None = None
+    """The form of the upload, if it is rounded to grids."""
+
+    def read_data(self, begin: int, end: int) -> Iterator[memoryview]:
+        """Yield the bytes between two offsets in the data section. Raises `OSError`."""
+        return self.staged.blocks(self.header.data_begin + begin, self.header.data_begin + end)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,17 +85,19 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     Raises:
         OSError: The upload cannot be read again.
     """
+    if rounding := upload.rounding:  # its grids are not shared, so it has no weight
+        yield from in_pieces(rounding.values(upload.read_data, 1), rounding.answer.elements)
+        return
     if any(map(is_narrow, upload.header.schema.tensors)):
         yield from weighted_pieces(upload.header, upload.staged.blocks, upload.base.subtract if upload.base else None)
         return
-    data_begin = upload.header.data_begin
     # Tensors that follow one another in the file as well as in the model are read as one. They have the same difference
     # between their position in the model and that in the file, where a value has 4 bytes.
     float32_tensors = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
     for _, run in groupby(float32_tensors, lambda item: begins[item.spec.name] - item.begin // 4):
         placements = list(run)
         begin = begins[placements[0].spec.name]
-        for block in upload.staged.blocks(data_begin + placements[0].begin, data_begin + placements[-1].end):
+        for block in upload.read_data(placements[0].begin, placements[-1].end):
             values = np.frombuffer(block, dtype="<f4")
             yield begin, values
             begin += values.size

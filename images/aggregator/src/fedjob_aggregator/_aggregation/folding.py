@@ -77,6 +77,13 @@ class WeightedSums:
         Raises:
             OSError: It cannot be read again; the attempt is lost.
         """
+        self._weight += weight
+        if upload.rounding and upload.rounding.grids.is_shared:
+            terms = {"weight": weight, "scale_bits": self._scale_bits}
+            upload.rounding.fold(
+                self._accumulator, self._kernels.current, upload.read_data, limit=upload.limit, **terms
+            )
+            return
         fold = partial(
             self._accumulator.fold,
             self._kernels.current,
@@ -95,7 +102,6 @@ class WeightedSums:
                 fold(begin, values)
             else:
                 self._fold_in_parallel(fold, begin, values)
-        self._weight += weight
 
     def add_sum(self, upload: VerifiedSum, *, weight: int) -> None:
         """Add the partial sum of a host; ``weight`` is that of all its updates.

@@ -13,6 +13,7 @@ import numpy as np
 from fedjob_aggregator._aggregation.elements import VerifiedUpload
 from fedjob_aggregator._storage.checkpoints import CheckpointStore, NewState
 from fedjob_aggregator._storage.disk import read_blocks
+from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.tensors import Array
 from fedjob_protocol._steps.checkpoint import restored
 from fedjob_protocol._steps.lazy_arrays import Tensors
@@ -39,7 +40,8 @@ def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: C
     if has_arrays:
         arrays, _ = tensors_in(store, state_name(base.round), int(metadata[STATE_BYTES_KEY]))
     state, last_round_by_client = restored(algorithm.traits, number, model, arrays, metadata, preparation_of(metadata))
-    return RoundStep(algorithm, state.replace(statistics=store.statistics()), last_round_by_client)
+    grids = Grids.read(metadata, model)
+    return RoundStep(algorithm, state.replace(statistics=store.statistics()), last_round_by_client, grids)
 
 
 def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, Mapping[str, str]]:

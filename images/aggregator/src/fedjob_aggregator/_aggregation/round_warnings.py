@@ -4,10 +4,12 @@ The aggregator checks them at the commit, since a single client cannot see them,
 job.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
+from fedjob_protocol._numerics.grid import Spread
 from fedjob_protocol._steps.lazy_arrays import Tensors
+from fedjob_protocol.aggregator_api import Cut
 from fedjob_protocol.algorithms import UPDATE, State, Totals
 from fedjob_protocol.wire import printable
 
@@ -34,3 +36,11 @@ def negative_variances(names: Iterable[str], before: State, totals: Totals, afte
     negative = (name for name in names if name in after and (after[name] < 0).any())
     due_to_strategy = [printable(name) for name in negative if (before.model[name] + mean[name] >= 0).all()]
     return tuple(due_to_strategy[:MAX_NAMED_TENSORS])
+
+
+def largest_cut(spreads: Mapping[str, Spread]) -> Cut | None:
+    """Return the tensor whose grid has cut most off the updates, if the round had shared grids."""
+    if not spreads:
+        return None
+    name = max(spreads, key=lambda tensor: spreads[tensor].cut_share)
+    return Cut(tensor=printable(name), share=round(spreads[name].cut_share, 4))

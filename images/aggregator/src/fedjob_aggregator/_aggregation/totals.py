@@ -39,7 +39,7 @@ def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
     for place in upload.header.placements:
         if place.spec.dtype is not DType.F64:
             continue
-        blocks = upload.staged.blocks(upload.header.data_begin + place.begin, upload.header.data_begin + place.end)
+        blocks = upload.read_data(place.begin, place.end)
         arrays[place.spec.name] = np.frombuffer(b"".join(map(bytes, blocks)), "<f8").reshape(place.spec.shape)
     return arrays
 

@@ -1,4 +1,4 @@
-"""Verify an update with 16 or 8 bits per value as the float32 update that it stands for.
+"""Verify an update in ``Float16`` as the float32 update that it stands for.
 
 Such *narrow* tensors come with the tensor `SCALES`, which has a *factor* for each block of values. To *widen* them is
 to multiply by these factors. The receiver of uploads calls ``header`` once, and ``values`` for each piece that arrives.

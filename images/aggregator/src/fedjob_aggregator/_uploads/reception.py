@@ -27,7 +27,8 @@ from fedjob_aggregator._aggregation.totals import masked_bytes
 from fedjob_aggregator._rounds.admission import TaskReference
 from fedjob_aggregator._rounds.state import Attempt, weight
 from fedjob_aggregator._storage.staging import Sink, StagingArea
-from fedjob_aggregator._uploads.quantized import NarrowCheck
+from fedjob_aggregator._uploads.quantized import NarrowCheck, WideCheck
+from fedjob_aggregator._uploads.rounded import RoundedCheck
 from fedjob_aggregator._uploads.sums import MaskedVerifier, SumVerifier, check_digest
 from fedjob_aggregator._uploads.weights import WeightsCheck
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
@@ -37,7 +38,7 @@ from fedjob_protocol._messages.query_api import ANSWER_MEDIA_TYPE
 from fedjob_protocol._numerics import sums
 from fedjob_protocol._numerics.accumulator import Kernels, largest_value
 from fedjob_protocol._numerics.fixed_point import LARGEST, MAX_LARGE, fitting
-from fedjob_protocol._numerics.quantization import DTYPES
+from fedjob_protocol._numerics.rounded_update import Rounding
 from fedjob_protocol._numerics.tensor_description import DESCRIPTION_KEY, description_of
 from fedjob_protocol._numerics.tensors import (
     ALIGNMENT,
@@ -58,6 +59,7 @@ from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, preparation_of
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, Contribution, RoundSpec, TrainingReport
+from fedjob_protocol.training import UpdateType
 from fedjob_protocol.wire import Xxh3Digest
 
 SMALL_BODY_BYTES: Final = 256 << 10
@@ -274,10 +276,10 @@ class Verifier:
     """
 
     def __init__(
-        self, check: Check, total_bytes: int, narrow: Collection[DType] = (), base: Base | None = None
+        self, check: Check | RoundedCheck, total_bytes: int, narrow: Collection[DType] = (), base: Base | None = None
     ) -> None:
         self._wide_check = check
-        self._check: Check | NarrowCheck | WeightsCheck = NarrowCheck(check) if narrow else check
+        self._check: WideCheck | WeightsCheck = NarrowCheck(check) if DType.F16 in narrow else check
         self._base = base
         self._narrow = narrow
         self._total_bytes = total_bytes
@@ -488,6 +490,7 @@ class UploadReceiver:
         self.initial_bytes: int | None = None
         """The length that the last upload of the initial model has announced."""
         self._base: Base | None = None
+        self._rounding: Rounding | None = None
         self._num_waiting = 0
         """Uploads for which the staging area has no room yet."""
 
@@ -496,11 +499,13 @@ class UploadReceiver:
         self._expect(tensors.as_delta())
         self._masked_bytes = SUM_BYTES * (tensors.elements + 1)
         self._has_exact_sums = False
+        self._rounding = None
 
     def expect_answers(self, layout: Layout, base: Base | None = None) -> None:
         """Prepare for the uploads of a round. ``base`` is as for `Verifier`."""
         self._expect(layout.schema)
-        self._base = base
+        self._rounding = layout.rounding
+        self._base = None if layout.rounding else base
         self._masked_bytes = sum(masked_bytes(layout))
         self._has_exact_sums = bool(layout.exact.tensors)
 
@@ -530,10 +535,10 @@ class UploadReceiver:
             self.initial_bytes = length
         async with self._upload_slot(client, incoming):
             started = time.monotonic()
-            check = self._check(attempt.spec, examples)
-            narrow_type = attempt.spec.update_type if attempt.round > 0 else None
             base = self._base
-            verifier = Verifier(check, length, narrow=[DTYPES[narrow_type]] if narrow_type else [], base=base)
+            rounding = self._rounding
+            check = self._check(attempt.spec, examples)
+            verifier = self._verifier(check, attempt, examples, length)
             header, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         participant = attempt.participants[client]
         update = Contribution(
@@ -548,7 +553,9 @@ class UploadReceiver:
             **dict(headers.training),
         )
         subtracted = base if HALVES_KEY in header.metadata else None
-        return update, VerifiedUpload(header=header, staged=staged, limit=check.limit, base=subtracted)
+        return update, VerifiedUpload(
+            header=header, staged=staged, limit=check.limit, base=subtracted, rounding=rounding
+        )
 
     async def receive_sum(
         self, host: range, headers: UploadHeaders, attempt: Attempt, body: RequestBody, incoming: Incoming
@@ -629,7 +636,18 @@ class UploadReceiver:
             return InitialCheck()
         max_summable = fitting(weight(spec, examples), len(spec.participants), spec.scale_bits)
         check = DeltaCheck(self._delta, self._kernels.current, max_summable)
+        if self._rounding:
+            return SumsCheck(self._rounding.upload, check)
         return SumsCheck(self._delta, check) if self._has_exact_sums else check
+
+    def _verifier(self, check: Check, attempt: Attempt, examples: int, length: int) -> Verifier:
+        spec = attempt.spec
+        if rounding := self._rounding:
+            factor = 1 if rounding.grids.is_shared else max(weight(spec, examples), 1)
+            max_summable = fitting(factor, len(spec.participants), spec.scale_bits)
+            return Verifier(RoundedCheck(rounding, check, max_summable), length, narrow=[DType.I8])
+        has_float16 = attempt.round > 0 and spec.update_type is UpdateType.FLOAT16
+        return Verifier(check, length, narrow=[DType.F16] if has_float16 else [], base=self._base)
 
     async def _verified(
         self,

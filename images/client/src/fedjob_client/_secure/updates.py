@@ -148,7 +148,7 @@ class UpdateSum:
             problem = f"tensor {name!r} changes by more than {limit:.4g}, which secure aggregation cannot hold"
             raise TooLargeError(f"{problem}; lower the learning rate, scale the features, or use weighting Uniform")
         is_first = self._array_bytes == 0
-        if is_first and not self._is_host:
+        if is_first and not self._is_host and update.rounding is None:
             self._source = partial(_folded_blocks, update, rule, clip_factor)
         else:
             if self._accumulator is None:

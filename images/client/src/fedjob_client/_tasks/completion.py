@@ -1,6 +1,6 @@
 """Make the last changes to an update before it leaves its client.
 
-The update is rounded to ``training.updateType``. Its report gets the client's state, the signature of its classes, the
+The update may be rounded to ``Float16``. Its report gets the client's state, the signature of its classes, the
 fingerprints of its data and code, and the settings that the trainer never read. Last, the report loses whatever the
 job's privacy forbids. This is a closure because with ``training.vectorize``, the update exists only after the client's
 trainer is gone.
@@ -16,14 +16,12 @@ from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrowed
 from fedjob_protocol._messages.report_privacy import disclosed
 from fedjob_protocol._records.model_signature import Meaning
-from fedjob_protocol.training import TrainingConfig
 
 
 def completion(
     job: Loaded,
     base: LoadedModel,
     number: int,
-    config: TrainingConfig,
     narrow: frozenset[str],
     meaning: Meaning | None,
     must_read: Sequence[str],
@@ -34,8 +32,7 @@ def completion(
         job: The client's job with its trainer.
         base: The model that the round started from.
         number: The round.
-        config: The settings of the training.
-        narrow: The names of the tensors that are sent in 16 or 8 bits.
+        narrow: The names of the tensors that are sent in ``Float16``.
         meaning: The signature of the client's classes and frozen weights, which the aggregator compares.
         must_read: The settings that a job with differential privacy checks in this round.
     """
@@ -46,8 +43,8 @@ def completion(
 
     def complete(update: EncodedUpdate) -> EncodedUpdate:
         # Round after any noise or clipping. The update is clipped again when it is added, so the bound still holds.
-        if config.update_type is not None:
-            update = narrowed(without_weights(update), base.params, narrow, config)
+        if narrow:
+            update = narrowed(without_weights(update), base.params, narrow)
         report = update.report
         if state.since is not None:  # names and values stay at the client
             report = report.model_copy(update={"state_since": state.since, "state_rounds": state.rounds})

@@ -13,6 +13,7 @@ from fedjob_protocol._numerics.tensors import DType
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential, secure_aggregation
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol.config import ClientConfig
+from fedjob_protocol.training import UpdateType
 
 
 def form_for(config: ClientConfig, turns: Turns, task: StepTask) -> ModelForm:
@@ -35,8 +36,8 @@ def _halves(job: Loaded, task: StepTask) -> Halves:
     halves = adapter.halves
     training = task.config or config.training
     has_own_loop = differential(config.privacy, PrivacyUnit.RECORD)
-    # The tensors that updateType rounds depend on the signs in the model, and float16 loses those of tiny values.
-    needs_signs = training and training.update_type and DType.F16 in halves.values()
+    # The tensors that Float16 rounds depend on the signs in the model, and float16 loses those of tiny values.
+    needs_signs = training and training.update_type is UpdateType.FLOAT16 and DType.F16 in halves.values()
     if has_own_loop or needs_signs or config.baseline or config.traits.has_site_code:
         return {}
     return halves

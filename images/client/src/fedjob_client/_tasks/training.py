@@ -102,7 +102,7 @@ def train_for(
     quantized_names = narrow_tensors(trainer, base.params, task.config, job.config.traits)
     update, meaning = job.meaning.observed(trainer, lambda: _train(job, trainer, base, round_number, task, progress))
     check_gpu_use(job.config.device, trainer)
-    complete = completion(job, base, round_number, task.config, quantized_names, meaning, task.must_read)
+    complete = completion(job, base, round_number, quantized_names, meaning, task.must_read)
     return complete(update)
 
 

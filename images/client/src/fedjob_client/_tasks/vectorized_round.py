@@ -18,6 +18,7 @@ from fedjob_client._differential.support import check_settings
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._tasks.completion import completion
 from fedjob_client._tasks.machine import TrainerFailed
+from fedjob_client._tasks.rounded_upload import rounded_upload, rounding_secret
 from fedjob_client._tasks.training_checks import check_job, has_groups
 from fedjob_client._tasks.turns import Turns
 from fedjob_client._tasks.work import RoundWork
@@ -116,7 +117,12 @@ class GroupWork(RoundWork):
         backend = trainer_backend(job.trainer)
         quantized_names = narrow_tensors(job.trainer, model.params, settings, config.traits)
         # A built-in model has no meaning to compare: neither names of classes nor frozen weights.
-        complete = completion(job, model, task.round, settings, quantized_names, None, task.must_read)
+        with_report = completion(job, model, task.round, quantized_names, None, task.must_read)
+        secret = rounding_secret(job, task)
+
+        def complete(update: EncodedUpdate) -> EncodedUpdate:
+            return rounded_upload(with_report(update), task, model, config.index, secret)
+
         self._recorder.trainings.labels(backend=backend).inc()
         self._observe(job)
 

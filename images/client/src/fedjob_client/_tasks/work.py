@@ -20,6 +20,7 @@ from fedjob_client._policy.admission import check_epochs, check_steps
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client._tasks.metrics import MetricsRecorder
+from fedjob_client._tasks.rounded_upload import rounded_upload, rounding_secret
 from fedjob_client._tasks.training import initial_for, train_for
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_client._training.model_files import LoadedModel
@@ -125,6 +126,8 @@ class RoundWork(Work):
         finally:
             backend = "cpu" if is_initial else trainer_backend(job.trainer)
             recorder.trainings.labels(backend=backend).inc()
+        if model is not None and not is_initial:
+            update = rounded_upload(update, task, model, job.config.index, rounding_secret(job, task))
         if is_initial and job.context.is_member:
             _check_size(update, self._site)
         self._observe(job)

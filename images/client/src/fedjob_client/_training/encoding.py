@@ -22,7 +22,8 @@ from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Params
 from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.halves import difference, steps_of
-from fedjob_protocol._numerics.quantization import DTYPES, PIECE, Read, weighted_pieces, wide_schema
+from fedjob_protocol._numerics.quantization import PIECE, Read, in_pieces, weighted_pieces, wide_schema
+from fedjob_protocol._numerics.rounded_update import ReadData, Rounding
 from fedjob_protocol._numerics.tensor_description import ModelDescription
 from fedjob_protocol._numerics.tensors import (
     BLOCK_BYTES,
@@ -53,6 +54,10 @@ class EncodedUpdate:
     report: TrainingReport
     base: Params | None = None
     """The model that the training started from, if the file has weights."""
+    rounding: Rounding | None = None
+    """The form of the file, if it is rounded to grids."""
+    weight: int = 1
+    """The factor by which the update was multiplied before that."""
 
 
 def encode_update(
@@ -125,13 +130,17 @@ def schema_of(update: EncodedUpdate) -> TensorSchema:
 
 
 def _header_and_schema(update: EncodedUpdate) -> tuple[Header, TensorSchema]:
+    if rounding := update.rounding:
+        upload = rounding.upload
+        header = Header(schema=upload, placements=upload.placements, metadata={}, data_begin=len(update.blocks[0]))
+        return header, rounding.answer
     header_block = update.blocks[0]
     return _parsed(bytes(header_block), update.size)
 
 
 @lru_cache(maxsize=4)  # a process with many clients reads thousands of equal headers
 def _parsed(head: bytes, size: int) -> tuple[Header, TensorSchema]:
-    header = parse_header(head, size, narrow=DTYPES.values(), halves=True)
+    header = parse_header(head, size, narrow=[DType.F16], halves=True)
     return header, header.schema.as_delta() if HALVES_KEY in header.metadata else wide_schema(header.schema)
 
 
@@ -151,12 +160,21 @@ def read_range(update: EncodedUpdate) -> Read:
     return read
 
 
+def data_reader(update: EncodedUpdate) -> ReadData:
+    """Return a function like `read_range`'s, with offsets in the data section."""
+    read = read_range(update)
+    offset = len(update.blocks[0])
+    return lambda begin, end: read(offset + begin, offset + end)
+
+
 def weighted_values(update: EncodedUpdate) -> Iterator[tuple[int, Values]]:
     """Yield the weighted values as float32, in the aggregator's pieces, each with the index of its first value.
 
     A piece is valid only until the next one is read.
     """
     header, schema = _header_and_schema(update)
+    if update.rounding is not None:
+        return in_pieces(update.rounding.values(data_reader(update), update.weight), schema.elements)
     if (base := update.base) is not None:
 
         def subtract(name: str, begin: int, weights: AnyArray) -> Values:
@@ -178,11 +196,10 @@ def arrays_of(update: EncodedUpdate, dtype: DType) -> Params:
     if dtype is DType.F32:
         empty = np.zeros(0, np.float32)  # there may be no piece
         rest = np.concatenate([empty, *(values.copy() for _, values in weighted_values(update))])
-    else:  # float64 tensors directly follow the header
-        begin = len(update.blocks[0])
-        end = begin + sum(spec.nbytes for spec in specs)
-        read = read_range(update)
-        rest = np.frombuffer(b"".join(read(begin, end)), dtype.numpy)
+    else:
+        read = data_reader(update)
+        places = (place for place in header_of(update).placements if place.spec in specs)
+        rest = np.frombuffer(b"".join(part for place in places for part in read(place.begin, place.end)), dtype.numpy)
     arrays = {}
     for spec in specs:
         arrays[spec.name] = rest[: spec.elements].reshape(spec.shape)

@@ -6,13 +6,14 @@ weight 40 adds ``40 * rint(0.25 * 2**30)``. Small updates are folded together, a
 (clients, values).
 """
 
+import math
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 import numpy as np
 
-from fedjob_client._training.encoding import EncodedUpdate, schema_of, weighted_values
+from fedjob_client._training.encoding import EncodedUpdate, data_reader, schema_of, weighted_values
 from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, Accumulator, NumpyKernels, Sums, largest_value
 from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.clipping import PIECE_ELEMENTS, clipping, fold_scaled
@@ -38,7 +39,11 @@ def clipping_of(update: EncodedUpdate, rule: SumRule) -> tuple[float, float | No
 
 def fold_update(accumulator: Accumulator, update: EncodedUpdate, rule: SumRule, factor: float) -> None:
     """Add an update, scaled by the factor of `clipping_of`."""
-    fold = partial(accumulator.fold, NumpyKernels(), scale_bits=rule.scale_bits, weight=rule.weight(update.examples))
+    terms = {"scale_bits": rule.scale_bits, "weight": rule.weight(update.examples)}
+    if update.rounding and update.rounding.grids.is_shared:
+        update.rounding.fold(accumulator, NumpyKernels(), data_reader(update), limit=math.inf, **terms)
+        return
+    fold = partial(accumulator.fold, NumpyKernels(), **terms)
     for begin, values in weighted_values(update):
         if factor < 1.0:
             fold_scaled(fold, begin, values, factor)

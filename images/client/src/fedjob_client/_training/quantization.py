@@ -1,4 +1,4 @@
-"""Round an update to ``training.updateType``, as a function of the update, its base and the training's seed.
+"""Round an update to ``Float16``, and refuse a ``training.updateType`` that does not fit the algorithm.
 
 A narrow tensor has a scale for each block of values. Each client rounds its own update right after its training, so
 single uploads, a host's partial sums and masked sums all add the same numbers.
@@ -9,42 +9,41 @@ An algorithm may ask for several channels, whose tensors are then ``CHANNEL/TENS
 from collections.abc import Iterable
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import numpy as np
 
 from fedjob_client._training.encoding import EncodedUpdate, header_of, read_range
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Array, Params, Trainer
+from fedjob_protocol._numerics.grid import MAX_WHOLE_VECTOR
 from fedjob_protocol._numerics.halves import widened
-from fedjob_protocol._numerics.quantization import BLOCK, DTYPES, SCALES, is_narrow, rounded, scales_spec
+from fedjob_protocol._numerics.quantization import BLOCK, SCALES, is_narrow, rounded, scales_spec
+from fedjob_protocol._numerics.rounded_update import LEVELS, SPREADS, UNITS
 from fedjob_protocol._numerics.tensor_description import STATISTICS
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec, xxh3_of
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.training import TrainingConfig
-
-MAX_WIDE_VECTOR: Final = 16_384
-"""Vectors up to this length stay in float32. They are few bytes, and may be statistics under any name."""
-_STREAM: Final = 0x726F756E64
-"""Separates the random numbers of rounding from those that a trainer draws with the same seed."""
+from fedjob_protocol.training import TrainingConfig, UpdateType
 
 Update = TypeVar("Update", bound=EncodedUpdate)
 
 
 def narrow_tensors(trainer: Trainer, base: Params, config: TrainingConfig, traits: Traits) -> frozenset[str]:
-    """Return the tensors of a model whose updates are rounded; raise `SettingsError` if that is wrong or useless."""
+    """Return the tensors of a model that are sent in ``Float16``; raise `SettingsError` if the type does not fit."""
     if config.update_type is None:
         return frozenset()
     if traits.keeps_memory or not traits.trains:
         raise SettingsError("training.updateType: the strategy needs its clients' exact numbers; remove the setting")
-    if SCALES in base:
-        raise SettingsError(f"training.updateType: the model has a tensor with the reserved name {SCALES}; rename it")
+    if reserved := next((name for name in (SCALES, UNITS, SPREADS, LEVELS) if name in base), None):
+        raise SettingsError(f"training.updateType: the model has a tensor with the reserved name {reserved}; rename it")
+    if config.update_type is not UpdateType.FLOAT16:
+        return frozenset()
     patterns = getattr(trainer, "statistic_tensors", None) or ()
     names = frozenset(name for name, array in base.items() if _may_round(name, array, patterns))
     if not names:
         raise SettingsError(
             f"training.updateType: has no effect, since the model has no float32 matrix of at least {BLOCK} values and "
-            f"no vector of weights with more than {MAX_WIDE_VECTOR:,}; remove the setting"
+            f"no vector of weights with more than {MAX_WHOLE_VECTOR:,}; remove the setting"
         )
     return names
 
@@ -62,19 +61,18 @@ def _may_round(name: str, array: Array, statistics: Iterable[str]) -> bool:
     is_matrix = array.squeeze().ndim > 1
     if is_matrix:
         return True
-    if array.size <= MAX_WIDE_VECTOR:
+    if array.size <= MAX_WHOLE_VECTOR:
         return False
     # A long vector is no variance if it has a negative value, or is all zeros like a new bias.
     values = widened(array)
     return bool(values.min() < 0 or not values.any())
 
 
-def narrowed(update: Update, base: Params, names: frozenset[str], config: TrainingConfig) -> Update:
+def narrowed(update: Update, base: Params, names: frozenset[str]) -> Update:
     """Round the tensors ``names`` in each channel that has the model's shape."""
-    if config.update_type is None:
+    if not names:
         return update
     header = header_of(update)
-    dtype = DTYPES[config.update_type]
     has_channels = {spec.name for spec in header.schema.tensors} != base.keys()
 
     def as_sent(spec: TensorSpec) -> TensorSpec:
@@ -82,7 +80,7 @@ def narrowed(update: Update, base: Params, names: frozenset[str], config: Traini
         if has_channels:
             _channel, _, name_in_model = spec.name.partition("/")
         is_rounded = spec.dtype is DType.F32 and name_in_model in names
-        return replace(spec, dtype=dtype) if is_rounded else spec
+        return replace(spec, dtype=DType.F16) if is_rounded else spec
 
     specs = [as_sent(spec) for spec in header.schema.tensors]
     if not any(map(is_narrow, specs)):
@@ -91,9 +89,8 @@ def narrowed(update: Update, base: Params, names: frozenset[str], config: Traini
     offset = header.data_begin
     blocks_of = {place.spec.name: list(read(offset + place.begin, offset + place.end)) for place in header.placements}
     blocks_of[SCALES] = []  # one further tensor holds the scales of all others
-    random_bits = np.random.PCG64([config.seed, _STREAM])
     for spec in filter(is_narrow, specs):
-        parts = [rounded(np.frombuffer(block, "<f4"), dtype, random_bits) for block in blocks_of[spec.name]]
+        parts = [rounded(np.frombuffer(block, "<f4")) for block in blocks_of[spec.name]]
         blocks_of[spec.name] = [values.view(np.uint8).data for values, _ in parts]
         blocks_of[SCALES] += [scales.view(np.uint8).data for _, scales in parts]
     schema = TensorSchema.of([*specs, scales_spec(specs)])

@@ -17,9 +17,10 @@ from typing import Any, Final
 import numpy as np
 
 from fedjob_client._training.description import described
-from fedjob_client._training.encoding import EncodedUpdate, arrays_of
+from fedjob_client._training.encoding import EncodedUpdate, arrays_of, data_reader
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.quantization import narrow_tensors, narrowed
+from fedjob_client._training.random_rounding import on_grids
 from fedjob_client._training.site import ClientSite
 from fedjob_client._training.site_cache import SiteCache
 from fedjob_client._training.training import TrainingProgress, _train_once, checked_params
@@ -28,17 +29,19 @@ from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.accumulator import Accumulator, NumpyKernels, Sums
 from fedjob_protocol._numerics.clipping import clipping, fold_scaled
 from fedjob_protocol._numerics.fixed_point import fitting
+from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.seeds import init_seed, training_seed
-from fedjob_protocol._numerics.tensor_description import statistics_among
-from fedjob_protocol._numerics.tensors import DType
+from fedjob_protocol._numerics.tensor_description import never_rounded, statistics_among
+from fedjob_protocol._numerics.tensors import DType, TensorSchema
 from fedjob_protocol._steps.checkpoint import restored
 from fedjob_protocol._steps.exact_sums import ExactSums
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol._steps.lazy_arrays import BLOCK_ELEMENTS, Tensors, flat_begins
+from fedjob_protocol._steps.shared_grids import first_grids
 from fedjob_protocol._steps.step import RoundStep
 from fedjob_protocol._tables.fit import FitState
 from fedjob_protocol._tables.preparation import Preparation
-from fedjob_protocol.aggregator_api import ROUND_KEY, SCALE_BITS, Weighting
+from fedjob_protocol.aggregator_api import ROUND_KEY, SCALE_BITS, Weighting, update_weight
 from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Query, Result, State, Totals
 from fedjob_protocol.strategies.strategy import Finding
 from fedjob_protocol.training import TrainingConfig
@@ -77,9 +80,14 @@ def run_rounds(
     dtype = None if keeps_types else np.float64
     params = {name: np.array(array, dtype) for name, array in initial.items()}
     base = LoadedModel(digest="", round=0, params=params, preparation=preparation)
-    statistics = statistics_among(params, described(first, params))  # measured tensors, as those of BatchNorm
+    description = described(first, params)
+    statistics = statistics_among(params, description)  # measured tensors, as those of BatchNorm
     strategy = getattr(algorithm, "strategy", None)  # only an algorithm that averages updates has one
     clip_norm = getattr(strategy, "clip_norm", None)
+    if bits := training.update_type and training.update_type.integer_bits:
+        exact = never_rounded(params, description)
+        grids = first_grids(bits, TensorSchema.of_arrays(params), exact, algorithm, has_noise=False)
+        base = replace(base, metadata=grids.metadata(params))
     caches = [SiteCache() for _ in trainers]
     with TemporaryDirectory(prefix="fedjob-memory-") as folder:
         site_factories = [
@@ -91,7 +99,9 @@ def run_rounds(
             arrays = Tensors.of(base.arrays or {})
             # For each site, the last round in which its answer counted says which of its memories is valid.
             state, last_counted_rounds = restored(traits, number, model, arrays, base.metadata, preparation)
-            step = RoundStep(algorithm, state.replace(statistics=statistics), last_counted_rounds)
+            step = RoundStep(
+                algorithm, state.replace(statistics=statistics), last_counted_rounds, Grids.read(base.metadata, model)
+            )
             answers = {}
             weights = {}
             if traits.has_queries:
@@ -102,8 +112,11 @@ def run_rounds(
                 upload = _answer(algorithm, trainers[index], base, number, index, training, site_factories[index])
                 if step.layout.keeps_updates and not upload.examples:  # its zeros would count in a median
                     continue
-                answers[index] = arrays_of(upload, DType.F64) | arrays_of(upload, DType.F32)
-                weights[index] = upload.examples if weighting is Weighting.EXAMPLES else min(upload.examples, 1)
+                weights[index] = update_weight(weighting, None, upload.examples)
+                if step.grids is not None:
+                    seed = training_seed(seed=training.seed, round_number=number, index=index)
+                    upload = on_grids(upload, base.params, step.grids, weight=weights[index], seed=seed)
+                answers[index] = upload
             after = step.finish(Totals(_totals(step.layout, answers, weights, clip_norm), weights, len(trainers)))
             metadata = {**after.metadata, ROUND_KEY: str(number)}
             base = replace(base, round=number, params=_read(after.model), arrays=_read(after.arrays), metadata=metadata)
@@ -150,7 +163,7 @@ def _answer(
     train = partial(_train_once, trainer, base, number, task, TrainingProgress())
     quantized_names = narrow_tensors(trainer, base.params, config, algorithm.traits)
     update = make_site(base, train).answer(algorithm, number, machine="")
-    return narrowed(update, base.params, quantized_names, config)
+    return narrowed(update, base.params, quantized_names)
 
 
 def _read(tensors: Tensors) -> Params:
@@ -159,7 +172,7 @@ def _read(tensors: Tensors) -> Params:
 
 
 def _totals(
-    layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int], clip_norm: float | None
+    layout: Layout, answers: Mapping[int, EncodedUpdate], weights: Mapping[int, int], clip_norm: float | None
 ) -> dict[str, Any]:
     """Add the sites' answers up as the aggregator does, and return the total of each part by its name."""
     if layout.weighted.elements and not any(weights.values()):
@@ -169,14 +182,21 @@ def _totals(
     sums = Accumulator(layout.weighted)
     exact = ExactSums(layout.exact, layout.per_site)
     offsets = flat_begins(layout.weighted)  # of each weighted tensor in the flat sums
-    for index, tensors in answers.items():
-        exact.add(index, tensors)
+    for index, upload in answers.items():
+        exact.add(index, arrays_of(upload, DType.F64))
+        tensors = arrays_of(upload, DType.F32)
         if not all(np.isfinite(tensors[name]).all() for name in offsets):
             raise AlgorithmError(f"contribute: a Mean of site {index} is not finite")
         if not weights[index]:
             continue
         limit = fitting(weights[index], len(answers), SCALE_BITS)  # larger values could overflow the integers
-        add = partial(sums.fold, NumpyKernels(), scale_bits=SCALE_BITS, weight=weights[index], limit=limit)
+        weight = weights[index]
+        if upload.rounding and upload.rounding.grids.is_shared:
+            upload.rounding.fold(
+                sums, NumpyKernels(), data_reader(upload), weight=weight, scale_bits=SCALE_BITS, limit=limit
+            )
+            continue
+        add = partial(sums.fold, NumpyKernels(), scale_bits=SCALE_BITS, weight=weight, limit=limit)
         clip_factor, _norm = clipping((tensors[name].ravel() for name in offsets), clip_norm)
         for name, offset in offsets.items():
             fold_scaled(add, offset, tensors[name].ravel(), clip_factor)
@@ -189,12 +209,13 @@ class _UpdatesInMemory:
 
     block_elements = BLOCK_ELEMENTS
 
-    def __init__(self, layout: Layout, answers: Mapping[int, Params], weights: Mapping[int, int]) -> None:
+    def __init__(self, layout: Layout, answers: Mapping[int, EncodedUpdate], weights: Mapping[int, int]) -> None:
         self.clients = list(answers)
         self.examples = list(weights.values())
         self.findings = dict[int, Finding]()
         specs = layout.weighted.tensors
-        rows = [np.concatenate([answer[spec.name].ravel() for spec in specs]) for answer in answers.values()]
+        updates = (arrays_of(upload, DType.F32) for upload in answers.values())
+        rows = [np.concatenate([update[spec.name].ravel() for spec in specs]) for update in updates]
         self._rows = np.stack(rows)
 
     def read(self, positions: Sequence[int], begin: int, count: int) -> Array:

@@ -15,6 +15,8 @@ from fedjob_protocol._records.provenance import MAX_LISTED, Discrepancy
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 
 MAX_NAMED: Final = 3
+MAX_CUT: Final = 0.2
+"""Updates of a steady size lose at most a tenth of this to their grid."""
 DISCREPANCIES: Final[Mapping[str, str]] = {
     Discrepancy.DATA_CHANGED: "the data of {} changed during the job, so its results may mix two versions of a file; "
     "for the results of one version, start a new job",
@@ -30,6 +32,7 @@ def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
     """Yield the reason and the message of each warning."""
     checks = {
         "ZeroUpdate": _zero_update,
+        "UpdatesCut": _updates_cut,
         "UnweightedEvaluation": _unweighted_evaluation,
     }
     for reason, check in checks.items():
@@ -45,6 +48,17 @@ def round_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str
 
 def _has_custom_trainer(job: FederatedJob, client: int) -> bool:
     return any(group.trainer for entry, group in groups_of(job) if entry.first <= client < entry.first + entry.count)
+
+
+def _updates_cut(job: FederatedJob, record: RoundRecord) -> str | None:
+    cut = record.cut
+    if cut is None or cut.share <= MAX_CUT:
+        return None
+    return (
+        f"in round {record.round}, the updates of {cut.tensor} grew so suddenly that {job.spec.training.update_type} "
+        f"cut off {cut.share:.0%} of their squares; their mean was scaled up for that, and the grid has grown; if the "
+        "training needs such jumps exactly, start a job with more bits in spec.training.updateType"
+    )
 
 
 def _zero_update(job: FederatedJob, record: RoundRecord) -> str | None:

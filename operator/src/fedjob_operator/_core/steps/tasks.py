@@ -11,7 +11,14 @@ so a client recognises a repeated task, and uploads again without training again
 from collections.abc import Sequence
 from typing import Any
 
-from fedjob_operator._api.resolve import built_in_parameter, is_secure, learning_rate, training_of, traits
+from fedjob_operator._api.resolve import (
+    built_in_parameter,
+    is_secure,
+    learning_rate,
+    training_of,
+    traits,
+    update_weighting,
+)
 from fedjob_operator._api.status_rounds import CurrentRound
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_faults import settings_to_read
@@ -41,7 +48,7 @@ from fedjob_protocol._numerics.seeds import init_seed, training_seed
 from fedjob_protocol._privacy.credentials import range_name
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
-from fedjob_protocol.aggregator_api import FailureReport, ModelReference, RoundView
+from fedjob_protocol.aggregator_api import SCALE_BITS, FailureReport, ModelReference, RoundView, SumRule
 from fedjob_protocol.training import TrainingConfig, TrainingSettings
 
 
@@ -68,7 +75,7 @@ def start_task(
         round=current.number if base else 0,
         clients=clients,
         destination=upload_destination(context, current, view, UPDATE_PATH, sender=sender, failing=sender),
-        sum_rule=view.sum_rule,
+        sum_rule=view.sum_rule or _weights_for_rounding(context, current),
         **work,
     )
     return StartTask(
@@ -77,6 +84,16 @@ def start_task(
         task=with_columns(context, client, task),
         revision=revision(current),
     )
+
+
+def _weights_for_rounding(context: Context, current: CurrentRound) -> SumRule | None:
+    """Return the rule by which clients weight their updates before they round them to integers, if they do."""
+    update_type = context.spec.training.update_type
+    if update_type is None or update_type.integer_bits is None:
+        return None
+    weighting = update_weighting(context.spec)
+    count = len(current.selected)
+    return SumRule(scale_bits=SCALE_BITS, weighting=weighting, max_weight=current.max_weight, participants=count)
 
 
 def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:

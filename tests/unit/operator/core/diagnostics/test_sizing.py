@@ -97,8 +97,8 @@ def test_small_memory_limits_are_named_until_they_are_raised():
     assert (written.status.rounds.committed, warnings_of(written)) == (1, {})
 
 
-def test_a_model_in_16_bits_needs_less():
-    tight = limited(limited(READY, PodRole.AGGREGATOR, "2000Mi"), PodRole.CLIENT, "1Gi")
+def test_a_model_in_16_bits_needs_less_at_a_client():
+    tight = limited(READY, PodRole.CLIENT, "1Gi")
     written = after_round_0(ROOMY, tight, description=ModelDescription(halves={"w": "BF16"}))
     assert (written.status.model_size.has_halves, warnings_of(written)) == (True, {})
 

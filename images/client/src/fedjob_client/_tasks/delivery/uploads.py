@@ -25,13 +25,13 @@ from fedjob_client._tasks.transfer_failure import upload_failure
 from fedjob_client._training.encoding import EncodedUpdate
 from fedjob_protocol._codes.errors import INVALID_CONTENT, ErrorCode
 from fedjob_protocol._messages.client_api import Destination, TaskState
-from fedjob_protocol._messages.partial_sums import SUM_BYTES
-from fedjob_protocol._numerics.quantization import DTYPES
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
 from fedjob_protocol.wire import MAX_MESSAGE
 
 SUM_SECONDS: Final = 2.0
 """Time after which a partial sum is uploaded although clients are missing. A kill loses this much training."""
+FLOAT16_UPDATES_IN_SUM: Final = 4
+"""A partial sum has as many bytes as so many updates in ``Float16``."""
 UPLOAD_SHARE: Final = 5
 """With a large model, a sum waits this many times as long as the last upload took."""
 
@@ -172,9 +172,8 @@ class PartialSums(SingleUploads):
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         update_type = task.config.update_type if task.config else None
-        # A sum takes 8 bytes for each value, so up to 8 updates of 1 byte each are no larger.
-        are_singles_smaller = update_type is not None and len(clients) * DTYPES[update_type].bytes <= SUM_BYTES
-        uses_sums = bool(task.sum_url) and not are_singles_smaller
+        are_singles_smaller = update_type is not None and len(clients) <= FLOAT16_UPDATES_IN_SUM
+        uses_sums = bool(task.sum_url) and not are_singles_smaller and task.integer_bits is None
         self._outbox.direct(clients, task.sum_rule if uses_sums else None)
 
     @override

@@ -1,0 +1,159 @@
+"""Round an update to the `grid`s of its round, for ``Int8``, ``Int4`` and ``Int2``.
+
+A value is rounded up or down at random, with the probabilities that make it unbiased (Alistarh et al., "QSGD", 2017,
+section 3.1): 12.3 units become the level 13 with probability 0.3, and otherwise 12. So a client keeps no remainder.
+
+The random numbers follow from the training's seed and the tensor's own figures. A site adds its secret, since a server
+that knew them could partly pick the site's update out of a masked total.
+"""
+
+import hmac
+import math
+import struct
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+
+import numpy as np
+
+from fedjob_client._training.encoding import EncodedUpdate, data_reader, header_of
+from fedjob_client.errors import NonFiniteError, SettingsError
+from fedjob_client.trainer import Params
+from fedjob_protocol._numerics import sums
+from fedjob_protocol._numerics.array_types import Values
+from fedjob_protocol._numerics.bit_planes import packed
+from fedjob_protocol._numerics.fixed_point import LARGEST
+from fedjob_protocol._numerics.grid import (
+    MAX_WHOLE_VECTOR,
+    MIN_ELEMENTS,
+    Grids,
+    Spread,
+    end_for,
+    top_level,
+    unit_for,
+)
+from fedjob_protocol._numerics.halves import difference
+from fedjob_protocol._numerics.rounded_update import BLOCK, LEVELS, SPREADS, UNITS, ReadData, Rounding, spreads_spec
+from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, xxh3_of
+from fedjob_protocol._privacy.masks import keystream
+
+FRACTION_BITS: Final = 16
+"""Each value takes so many random bits."""
+_NEGLIGIBLE: Final = 2.0**-100
+"""A block whose values are all below this counts as zero, since float32 cannot hold their inverse."""
+_ZEROS: Final = memoryview(bytes(BLOCK * FRACTION_BITS // 8))
+
+Update = TypeVar("Update", bound=EncodedUpdate)
+
+
+class _Tensor(NamedTuple):
+    """A rounded tensor."""
+
+    unit: float
+    spread: Spread
+    levels: list[memoryview]
+
+
+def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: int, secret: bytes = b"") -> Update:
+    """Round an update of a model. ``weight`` is the client's, and counts only if the grids are shared.
+
+    Raises:
+        ClientError: Nothing can be rounded, or a value is too large.
+    """
+    header = header_of(update)
+    answer = header.schema.as_delta() if update.base else header.schema
+    has_channels = {spec.name for spec in answer.tensors} != model.keys()
+    answer = TensorSchema.of([*answer.tensors, *spreads_spec(grids)])
+    rounding = Rounding(grids=grids, answer=answer, has_channels=has_channels)
+    if not rounding.rounded:
+        raise SettingsError(
+            f"training.updateType: has no effect, since the update has no float32 matrix of at least {MIN_ELEMENTS} "
+            f"values and no vector of weights with more than {MAX_WHOLE_VECTOR:,}; remove the setting"
+        )
+    weight = weight if grids.is_shared else 1
+    places = {place.spec.name: place for place in header.placements}
+    pieces = partial(_pieces, data_reader(update), update.base)
+    tensors = []
+    for spec, shared_unit in rounding.rounded.items():
+        key = hmac.digest(secret, f"fedjob/rounding/{seed}/{spec.name}".encode(), "sha256")
+        tensors.append(_rounded(partial(pieces, places[spec.name]), spec.name, grids.bits, shared_unit, weight, key))
+    own = {
+        UNITS: [np.array([tensor.unit for tensor in tensors], "<f8").view(np.uint8).data],
+        SPREADS: [np.array([tensor.spread for tensor in tensors], "<f8").reshape(-1).view(np.uint8).data],
+        LEVELS: [block for tensor in tensors for block in tensor.levels],
+    }
+    blocks = [memoryview(rounding.upload.plain_header)]
+    for place in rounding.upload.placements:
+        name = place.spec.name
+        # Copies, since a view would keep the memory of the whole update.
+        blocks += own[name] if name in own else [memoryview(piece.tobytes()) for piece in pieces(places[name])]
+    size = sum(map(len, blocks))
+    digest = xxh3_of(blocks)
+    return replace(update, blocks=tuple(blocks), size=size, digest=digest, base=None, rounding=rounding, weight=weight)
+
+
+def _pieces(read: ReadData, base: Params | None, place: Placement) -> Iterator[Values]:
+    """Yield the change of a tensor, `BLOCK` values at a time."""
+    dtype = place.spec.dtype
+    for begin in range(place.begin, place.end, BLOCK * dtype.bytes):
+        parts = list(read(begin, min(begin + BLOCK * dtype.bytes, place.end)))
+        values = np.frombuffer(parts[0] if len(parts) == 1 else b"".join(parts), dtype.numpy)
+        if base is not None and dtype is not DType.F32:
+            element = (begin - place.begin) // dtype.bytes
+            values = difference(values, base[place.spec.name].reshape(-1)[element : element + values.size])
+        yield values
+
+
+def _rounded(
+    pieces: Callable[[], Iterator[Values]], name: str, bits: int, unit: float, weight: int, key: bytes
+) -> _Tensor:
+    """Round one tensor, times a weight. With the unit 0, it gets one that fits it."""
+    count, largest, squares, fourths = _powers(pieces(), weight)
+    if not largest <= LARGEST:
+        raise NonFiniteError(f"train moved {name!r} too far to round it; lower the learningRate")
+    unit = unit or unit_for(min(end_for(squares, fourths, bits), largest), bits)
+    top = top_level(bits) << FRACTION_BITS
+    scale = weight * (1 << FRACTION_BITS) / unit
+    is_cut = largest > unit * top_level(bits)
+    # Another update gets other random numbers, so a server cannot learn them from one and use them on the next.
+    random_bits = keystream(hmac.digest(key, struct.pack("<3d", squares, fourths, unit), "sha256"))
+    levels = []
+    kept = 0.0
+    excess = 0.0
+    for values in pieces():
+        scaled = values * np.float32(scale)  # in units, with FRACTION_BITS after the point
+        within = np.clip(scaled, -top, top)
+        if is_cut:
+            scaled -= within
+            excess += float(np.abs(scaled, out=scaled).sum())
+            kept += float(np.square(within, out=scaled).sum())
+        integers = within.astype(np.int32)
+        integers += np.frombuffer(random_bits.update(_ZEROS[: 2 * values.size]), "<u2")
+        integers >>= FRACTION_BITS
+        codes = integers.astype(np.uint8)
+        codes += top_level(bits)
+        levels.append(packed(codes, bits).data)
+    to_squares = (unit / (1 << FRACTION_BITS)) ** 2
+    totals = (squares, fourths, kept * to_squares if is_cut else squares, top * excess * to_squares)
+    return _Tensor(unit, Spread(*(min(total / count, sums.LARGEST) for total in totals)), levels)
+
+
+def _powers(pieces: Iterator[Values], weight: int) -> tuple[int, float, float, float]:
+    """Return the number of weighted values, the largest absolute one, and their sums of x^2 and x^4."""
+    count = 0
+    largest = 0.0
+    squares = 0.0
+    fourths = 0.0
+    for values in pieces:
+        count += values.size
+        size = float(max(values.max(), -values.min()))
+        if not math.isfinite(size):
+            return count, math.inf, math.inf, math.inf
+        if size > _NEGLIGIBLE:
+            powers = np.square(values * np.float32(1 / size))  # at most 1, so that float32 holds their powers
+            size *= weight
+            largest = max(largest, size)
+            squares += float(powers.sum()) * size**2
+            fourths += float(np.square(powers, out=powers).sum()) * size**4
+    return count, largest, squares, fourths
