@@ -76,10 +76,7 @@ def test_a_run_is_stopped_and_resumed_after_a_change_of_the_working_folder(tmp_p
         job.run(run.dir)
     (tmp_path / "hold-2").unlink()
     (tmp_path / "held.py").write_text(f"{TRAINER}\nEDITED = True\n")
-    with (
-        pytest.warns(fedjob.FedjobWarning, match="rounds ran different versions"),
-        pytest.warns(fedjob.FedjobWarning, match="files have changed"),
-    ):
+    with pytest.warns(fedjob.FedjobWarning, match="rounds ran different versions"):
         assert len(run.resume("spec.rounds=4").rounds()) == 4
     assert "[client-1]" in run.logs(role="client")
     run.delete()

@@ -71,10 +71,7 @@ def test_a_resumed_run_notices_changed_code(tmp_path):
     wait_until(lambda: folder.committed() > 0, "a round")
     run.stop()
     write_files(tmp_path, {"tally_units.py": "UNIT = 10"})
-    with (
-        pytest.warns(fedjob.FedjobWarning, match="files of the algorithm or the trainer have changed"),
-        pytest.warns(fedjob.FedjobWarning, match="its rounds ran different versions"),
-    ):
+    with pytest.warns(fedjob.FedjobWarning, match="its rounds ran different versions"):
         run = job.replace(rounds=folder.committed() + 3).run(folder.path, resume=True)
     assert run.model()["w"].max() == 2.5
 

@@ -14,7 +14,6 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from fedjob._engine.code_changes import warn_of_changes, with_code_digest
 from fedjob._engine.listening import algorithm_hints, join_command, open_listening, public_url
 from fedjob._engine.loop import execute
 from fedjob._engine.packing import packed
@@ -115,7 +114,6 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
     start = working_folder(wanted, plan.code, plan.home)
     code_path = plan.code.write(folder.path / MODULES_FOLDER)
     has_certificate = link.has_tls if link else bool(plan.listen and plan.environment.get(TLS_CERT_VARIABLE))
-    wanted = with_code_digest(wanted, plan.code, frozen=link.files if link else {})
     wanted = with_certificate(wanted, has_one=has_certificate)
     if link:
         wanted = link.noted_in(wanted)
@@ -125,7 +123,7 @@ def _store(wanted: FederatedJob, plan: Plan, folder: RunFolder) -> tuple[Federat
     wanted = packed(wanted, stored, code_path, start)  # chooses how many clients share a process
     with file_errors(folder.job_file):
         if plan.resume:
-            warn_of_changes(resumed(wanted, folder, retries=plan.retries), wanted)
+            resumed(wanted, folder, retries=plan.retries)
         else:
             created(wanted, folder, plan.home, plan.code.folder)
     return wanted, code_path, start

@@ -5,7 +5,6 @@ import pytest
 import fedjob
 from fedjob._cluster.code import packing
 from fedjob._cluster.code.images import Image
-from fedjob._engine.code_changes import warn_of_changes, with_code_digest
 from fedjob._engine.listening import join_command
 from fedjob._engine.packing import choose_packing
 from fedjob._engine.preloading import libraries_of
@@ -142,16 +141,6 @@ def test_the_clients_of_a_script_share_neither_processes_nor_libraries(tmp_path)
     job = a_job({"replicas": 100})
     assert choose_packing(job.spec, Machine(cores=2, memory_bytes=10**9), own_bytes=10**8, built_in_bytes=1) == {}
     assert libraries_of(job, str(tmp_path)) == []
-
-
-def test_a_resumed_run_notices_an_edit_beside_the_script(tmp_path):
-    job, code = a_job({"trainer": "src/run-walk.py"}), Code(a_script_project(tmp_path))
-    before = with_code_digest(job, code)
-    write_files(tmp_path, {"src/unused.py": ""})
-    warn_of_changes(before, with_code_digest(job, code))
-    write_files(tmp_path, {"src/stepping.py": ""})
-    with pytest.warns(fedjob.FedjobWarning, match="have changed"):
-        warn_of_changes(before, with_code_digest(job, code))
 
 
 def test_a_framework_gets_the_image_with_pytorch(tmp_path, archive):
