@@ -77,6 +77,6 @@ def _cause(job: FederatedJob, which: ProgramFilter, target: str) -> str:
         return f"no such pod has started yet; `fedjob describe {target}` says what the job waits for"
     return (
         "no such pod is left, and the operator has saved none. Either no pod has started, or a drain or a lost node "
-        "took it, or the operator saves no logs (before 0.3.0, with the chart's value rbac.podLogs off, or if a quota "
+        "took it, or the operator saves no logs (with the chart's value rbac.podLogs off, or if a quota "
         "refuses Secrets)"
     )

@@ -114,9 +114,12 @@ def _continue_earlier(
     """Continue the ended job of the same name with a new manifest. If that is not possible, raise the refusal."""
     earlier = cluster.job(document["metadata"]["name"])
     spec = check_document(document).spec
-    if archive and earlier.spec.code and earlier.spec.code.digest == digest_of(archive.content):
-        archive = None
-        spec = spec.model_copy(update={"code": earlier.spec.code})
+    if archive and earlier.spec.code:
+        # The folder may have gained files, such as a script that plots the results. Only a failed job may need them.
+        is_unchanged = earlier.spec.code.digest == digest_of(archive.content)
+        if is_unchanged or (earlier.status.phase is not Phase.FAILED and archive.has_code_of(earlier)):
+            archive = None
+            spec = spec.model_copy(update={"code": earlier.spec.code})
     if not has_ended(earlier.status) or not asks_for_training(earlier.spec, spec):
         raise refusal
     causes = [str(problem) for problem in problems_of(earlier, spec)]

@@ -1,12 +1,13 @@
-"""Read the imports of a module without running it.
+"""Follow the imports of a job's code without running it, to find the libraries that it needs.
 
-The command line follows them from a user's trainer, to find the files that a job has to take along and the libraries
-that it needs.
+The command line chooses an image by them, and a site shows them to the person who approves the code.
 """
 
 import ast
-from collections.abc import Iterator
-from dataclasses import dataclass
+import posixpath
+import warnings
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final
 
@@ -18,8 +19,6 @@ _IS_MAIN: Final = "__name__ == '__main__'"
 class ImportCertainty(IntEnum):
     """Certainty that a module is imported."""
 
-    SPARE = 0
-    """Only a computed import could reach it."""
     OPTIONAL = 1
     """The importer handles its absence."""
     LIKELY = 2
@@ -28,29 +27,73 @@ class ImportCertainty(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class References:
-    """The things that a module names."""
+class Imported:
+    """All that some modules and scripts import. Paths are relative to the folder of the code."""
 
-    imports: list[tuple[str, ImportCertainty]]
-    """Absolute names. The last part of one may be an attribute."""
-    texts: set[str]
-    """String constants, which may name files or modules."""
-    computes_imports: bool
-    """Whether it may import by a name that is only known when it runs."""
+    sources: dict[str, bytes] = field(default_factory=dict)
+    """The files of the code that they reach, and their own."""
+    libraries: dict[str, ImportCertainty] = field(default_factory=dict)
+    """The absolute names for which the code has no file. The last part of one may be an attribute."""
+    texts: set[str] = field(default_factory=set)
+    """The string constants in the `sources`, which may name files."""
+    errors: dict[str, str] = field(default_factory=dict)
+    """The reason for each of the `sources` that this Python cannot parse."""
 
 
-def references(source: bytes, path: str, *, is_main: bool = False) -> References:
-    """Parse the module at a path below the import folder; raise `SyntaxError` or `ValueError` if it is invalid.
+def follow_imports(read: Callable[[str], bytes | None], modules: Iterable[str], scripts: Iterable[str]) -> Imported:
+    """Walk the imports from some modules and scripts. A chain of imports is as certain as its least certain link.
 
-    ``is_main`` means that it runs as a script, with the body of its ``if __name__ == "__main__"``.
+    ``read`` returns the content of a relative path, or ``None`` if the code has no such file.
     """
-    tree = ast.parse(source, path)
-    texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
-    if is_main:
-        tree = _AsMain().visit(tree)
-    package = path.split("/")[:-1]
-    imports = list(_imports(tree, package, ImportCertainty.CERTAIN))
-    return References(imports, texts, computes_imports=b"import_module" in source or b"__import__" in source)
+    found = Imported()
+    visited: dict[tuple[str, str], ImportCertainty] = {}
+    # Python imports from a script's folder first, so each name goes with that folder.
+    pending = [(module, "", ImportCertainty.CERTAIN) for module in modules]
+
+    def visit(path: str, source: bytes, beside: str, certainty: ImportCertainty, *, is_main: bool = False) -> None:
+        if visited.get((path, beside), 0) < certainty:
+            visited[path, beside] = certainty
+            imports = _parse(path, source, found, is_main=is_main)
+            pending.extend((name, beside, min(certainty, link)) for name, link in imports)
+
+    for script in scripts:
+        if (source := read(script)) is not None:
+            visit(script, source, posixpath.dirname(script), ImportCertainty.CERTAIN, is_main=True)
+    while pending:
+        name, beside, certainty = pending.pop()
+        files = _module_files(read, name, beside) or _module_files(read, name, "")
+        for path, source in files.items():
+            visit(path, source, beside, certainty)
+        if not files:
+            found.libraries[name] = max(certainty, found.libraries.get(name, certainty))
+    return found
+
+
+def _module_files(read: Callable[[str], bytes | None], name: str, place: str) -> dict[str, bytes]:
+    """Return the files below a folder that importing a name runs. A package wins over a module, as on import."""
+    files = {}
+    for part in name.split("."):
+        place = posixpath.join(place, part)
+        if (source := read(f"{place}/__init__.py")) is not None:
+            files[f"{place}/__init__.py"] = source
+        elif (source := read(f"{place}.py")) is not None:
+            return files | {f"{place}.py": source}
+    return files
+
+
+def _parse(path: str, source: bytes, found: Imported, *, is_main: bool) -> list[tuple[str, ImportCertainty]]:
+    """Record a file, and return its imports. A script also runs the body of its ``if __name__ == "__main__"``."""
+    found.sources[path] = source
+    try:
+        with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the code runs
+            tree = ast.parse(source, path)
+        constants = (node.value for node in ast.walk(tree) if isinstance(node, ast.Constant))
+        found.texts.update(value for value in constants if isinstance(value, str))
+        package = path.split("/")[:-1]
+        return list(_imports(_AsMain().visit(tree) if is_main else tree, package, ImportCertainty.CERTAIN))
+    except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
+        found.errors[path] = str(error)
+        return []
 
 
 class _AsMain(ast.NodeTransformer):

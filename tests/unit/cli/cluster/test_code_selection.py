@@ -7,6 +7,7 @@ import pytest
 
 from fedjob._cluster.code.exclusions import Why
 from fedjob._cluster.code.images import lacking, lacking_in_aggregator
+from fedjob._cluster.code.libraries import imported_by
 from fedjob._cluster.code.selection import Selection
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
@@ -15,19 +16,20 @@ from tests.support.own_code import write_files
 from tests.support.repository import ROOT
 
 
-def select(folder, files, **options):
+def select(folder, files, texts=(), **options):
     write_files(folder, files)
-    return Selection(Code(folder), ["main"], **options)
+    imported = imported_by(Code(folder), ["main"], ())
+    return Selection(Code(folder), imported.sources, texts=[*imported.texts, *texts], **options)
 
 
-def test_only_the_trainers_files_leave_a_big_folder(tmp_path):
+def test_only_python_files_leave_a_folder_unasked(tmp_path):
     main = "import net.a\nFILES = 'conf/a.yaml', 'rows.csv', 'rows.json', 'token.txt', 'db.yaml'"
     own = {"main.py": main, "net/a.py": "from . import b", "net/b.py": "", "net/old.py": "print 1", "conf/a.yaml": ""}
-    others = ["other.py", "net/people.json", "rows.csv", "rows.json", "token.txt", "e/pyvenv.cfg", "runs/a", "a.ipynb"]
+    own["other.py"] = ""
+    others = ["net/people.json", "rows.csv", "rows.json", "token.txt", "e/pyvenv.cfg", "runs/a", "a.ipynb"]
     found = select(tmp_path, own | dict.fromkeys(others, "") | {"db.yaml": "password: abcdefg"}, include=["conf"])
     assert found.files.keys() == own.keys()
     assert found.left_out == {
-        "other.py": Why.UNUSED,
         **dict.fromkeys(["rows.csv", "rows.json", "net/people.json", "db.yaml"], Why.NOT_PYTHON),
         "token.txt": Why.SECRET,
         "e/": Why.ENVIRONMENT,
@@ -73,7 +75,7 @@ def test_parent_and_nested_gitignore_files_apply(tmp_path):
 @pytest.mark.parametrize(
     ("files", "why"),
     [
-        ({"needed.py": "", ".gitignore": "needed.py"}, "in .gitignore"),
+        ({"needed.py": "", ".gitignore": "needed.py"}, "ignored by Git"),
         ({"needed.py": "\nAPI_KEY = 'abcdefghij'"}, "line 2 looks like a secret"),
         ({}, "link that leaves the folder"),
     ],
@@ -104,15 +106,23 @@ def test_a_syntax_error_is_found_before_a_pod_starts(tmp_path):
         select(tmp_path, {"main.py": "\ndef"})
 
 
-def test_cells_and_computed_imports_are_followed(tmp_path):
-    write_files(tmp_path, {"nets/wide.py": "", "chosen.py": "", "other.py": ""})
-    found = Selection(Code(tmp_path, {"cell.py": "import_module(f'nets.{name}')"}), ["cell"], texts=["chosen:Net"])
-    assert found.files.keys() == {"cell.py", "nets/wide.py", "chosen.py"}
+def test_a_cell_takes_its_folder_along_only_if_it_imports_from_there(tmp_path):
+    write_files(tmp_path, {"nets/wide.py": "", "other.py": ""})
+    for source, sent in (("import numpy", set()), ("from nets import wide", {"nets/wide.py", "other.py"})):
+        code = Code(tmp_path, {"cell.py": source})
+        assert Selection(code, imported_by(code, ["cell"], ()).sources).files.keys() == {"cell.py", *sent}
+
+
+def test_a_scripts_neighbours_come_first_and_are_no_libraries(tmp_path):
+    files = {"src/run.py": "import util, space, data", "src/util.py": "import a", "util.py": "import b"}
+    write_files(tmp_path, files | {"src/space/x.py": "import c", "data/rows.csv": ""})
+    assert imported_by(Code(tmp_path), (), ["src/run.py"]).libraries.keys() == {"a", "data"}
 
 
 def test_only_unconditional_imports_are_certain(tmp_path):
     main = "import a\ndef f(): import b\ntry: import c\nexcept ImportError: pass\nif __name__ == '__main__': import d"
-    assert select(tmp_path, {"main.py": main}).libraries == {
+    write_files(tmp_path, {"main.py": main})
+    assert imported_by(Code(tmp_path), ["main"], ()).libraries == {
         "a": ImportCertainty.CERTAIN,
         "b": ImportCertainty.LIKELY,
         "c": ImportCertainty.OPTIONAL,

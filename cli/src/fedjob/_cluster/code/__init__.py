@@ -3,7 +3,6 @@
 The *archive* has these files. It goes into a ConfigMap, which the operator mounts in the pods, or to a federation's
 sites. A *stock* image is one that fedjob builds, unlike a *custom* one.
 
-Start with `packing`, which decides who gets code; `selection` finds the files, also those that Git has `tracked`,
-`exclusions` keeps secrets and data out, and `config_map` stores the archive. This folder imports the cluster's client
-and `fedjob._local`.
+Start with `packing`, which decides who gets code; `selection` finds the files, `exclusions` keeps secrets and data
+out, and `config_map` stores the archive. This folder imports the cluster's client and `fedjob._local`.
 """

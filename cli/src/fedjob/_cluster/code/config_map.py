@@ -16,13 +16,12 @@ from fedjob._cluster.common_metadata import with_common_metadata
 from fedjob._cluster.doctor import is_allowed
 from fedjob._errors import ClusterError
 from fedjob._observer import warn
-from fedjob_operator._adapters.kube.documents import CLAIMS, Kind
+from fedjob_operator._adapters.kube.documents import Kind
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.spec import CodeSpec
 from fedjob_operator._api.types import Document, dump
 from fedjob_operator._api.v1alpha1 import API_VERSION, JOB_LABEL, KIND, FederatedJob
-from fedjob_operator._api.volumes import record_of
-from fedjob_protocol._user_code.archive import digest_of, unpack
+from fedjob_protocol._user_code.archive import digest_of, pack, unpack
 from fedjob_protocol._user_code.settings import ARCHIVE_KEY
 
 CONFIG_MAPS: Final = Kind("api/v1", "configmaps")
@@ -39,6 +38,13 @@ class Archive:
     files: list[str]
     fields: Document
     """Fields of ``spec.code``."""
+
+    def has_code_of(self, job: FederatedJob) -> bool:
+        """Return whether all files of an earlier job's code are in this archive, unchanged."""
+        names = job.metadata.annotations.get(FILES_ANNOTATION, "").splitlines() or self.files
+        files = unpack(self.content, digest_of(self.content))
+        earlier = pack({name: files[name] for name in names if name in files})
+        return job.spec.code is not None and job.spec.code.digest == digest_of(earlier)
 
     def name_in(self, job: Document) -> None:
         """Make the document of a job refer to a new ConfigMap for this code."""
@@ -60,17 +66,6 @@ def read_archive(cluster: Cluster, code: CodeSpec) -> Archive:
     except (ClusterError, ValueError) as error:
         message = f"cannot read the code in ConfigMap {code.config_map}: {error}; submit from the trainer's folder"
         raise ClusterError(message, reason=getattr(error, "reason", "")) from error
-
-
-def continued_digest(cluster: Cluster, job: FederatedJob) -> str | None:
-    """Return the digest of the archive with which the claim in a job's ``continueFrom`` was written, if known."""
-    if (claim := job.spec.aggregator.storage.continue_from) is None:
-        return None
-    try:
-        record = record_of(cluster.request("GET", cluster.path(CLAIMS, claim)))
-    except (ClusterError, ValueError):  # the operator reports a claim that cannot be continued
-        return None
-    return record.spec.code.digest if record and record.spec and record.spec.code else None
 
 
 def check_rights(cluster: Cluster) -> None:

@@ -7,6 +7,8 @@ that has passed.
 
 import os
 import re
+import subprocess
+from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
@@ -14,7 +16,7 @@ from typing import Final
 from pathspec import GitIgnoreSpec
 
 from fedjob_protocol._storage.text import decode_text
-from fedjob_protocol._user_code.listing import COPIES_FOLDER, PRIVATE_MARKERS, is_environment
+from fedjob_protocol._user_code.listing import COPIES_FOLDER, PRIVATE_MARKERS, is_environment, is_run
 from fedjob_protocol._user_code.old_runs import old_outputs
 
 _SECRET_NAME: Final = re.compile(
@@ -44,10 +46,10 @@ class Why(StrEnum):
     LINK = "link that leaves the folder"
     ENVIRONMENT = "environment or cache"
     RUNS = "runs"
-    IGNORED = "in .gitignore"
+    IGNORED = "ignored by Git"
     NOTEBOOK = "notebook"
     NOT_PYTHON = "not Python"
-    UNTRACKED = "not tracked by Git"
+    HIDES = "would hide a library at the sites"
     UNUSED = "not used by the trainer"
 
 
@@ -73,10 +75,12 @@ class Exclusions:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._outputs = old_outputs(folder)
+        self._users_patterns = _read_patterns(_users_ignore_file())
         self._patterns: dict[Path, GitIgnoreSpec] = {}
         self._git_root = next((above for above in (folder, *folder.parents) if (above / ".git").exists()), folder)
         if self._is_ignored(folder):  # then it is no part of that repository
             self._git_root = folder
+            self._patterns.clear()
 
     def reason(self, path: Path) -> Why | None:
         """Return the weightiest reason against a file or folder, without reading it."""
@@ -99,17 +103,12 @@ class Exclusions:
             return Why.RUNS
         if path in self._outputs or any(step.name == COPIES_FOLDER for step in steps):  # it may hold one client's data
             return Why.RUNS
+        if is_run(path):  # it keeps the code of notebooks and of commits
+            return Why.RUNS
         if self._is_ignored(path):
             return Why.IGNORED
         is_all_code = is_code and target.suffix == ".py"  # a link may have another suffix than its file
         return None if is_all_code or not path.is_file() else Why.NOT_PYTHON
-
-    def allows_unasked(self, path: Path) -> bool:
-        """Return whether a file may go although nothing names it. Even code is then judged by its folders."""
-        target = path.resolve()
-        if not target.is_relative_to(self._folder):
-            return False
-        return not any(self.reason(step) for step in (path.parent, target.parent) if step != self._folder)
 
     def is_private(self, path: Path) -> bool:
         """Return whether a path leads to an invitation, or to the keys or records of a federation."""
@@ -136,10 +135,25 @@ class Exclusions:
 
     def _gitignore(self, folder: Path) -> GitIgnoreSpec:
         if folder not in self._patterns:
-            file = folder / ".gitignore"
-            lines = decode_text(file.read_bytes(), is_strict=False).splitlines() if file.is_file() else []
-            self._patterns[folder] = GitIgnoreSpec.from_lines(list(filter(_is_pattern, lines)))
+            lines = _read_patterns(folder / ".gitignore")
+            if folder == self._git_root:  # the last match decides, so the weaker lists come first
+                lines = [*self._users_patterns, *_read_patterns(folder / ".git/info/exclude"), *lines]
+            self._patterns[folder] = GitIgnoreSpec.from_lines(lines)
         return self._patterns[folder]
+
+
+def _users_ignore_file() -> Path:
+    """Return the file with the patterns that git ignores in all repositories of this user."""
+    command = ["git", "config", "--global", "--includes", "--path", "core.excludesFile"]
+    with suppress(OSError, subprocess.SubprocessError):  # git is not installed, or the setting is absent
+        answer = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=60, check=True)  # noqa: S603
+        return Path(os.fsdecode(answer.stdout.strip()))
+    return Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "git/ignore")  # noqa: PTH111 - never raises
+
+
+def _read_patterns(file: Path) -> list[str]:
+    lines = decode_text(file.read_bytes(), is_strict=False).splitlines() if os.path.isfile(file) else []  # noqa: PTH113 - never raises
+    return list(filter(_is_pattern, lines))
 
 
 def _is_pattern(line: str) -> bool:

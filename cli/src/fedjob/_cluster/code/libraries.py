@@ -1,4 +1,4 @@
-"""Tell whether a job's requirements provide the libraries that its code imports, and advise how to add the others."""
+"""Find the libraries that a job's code imports, tell whether its requirements provide them, and advise on the rest."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -9,15 +9,46 @@ from typing import Final
 from packaging.utils import canonicalize_name
 
 from fedjob._cluster.code.images import lacking, packages_of
+from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import option
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.clients import has_external
 from fedjob_protocol._user_code.errors import CodeError
+from fedjob_protocol._user_code.imports import Imported, follow_imports
 from fedjob_protocol._user_code.requirements import OWN_PACKAGES, Required, read_requirements
 from fedjob_protocol._user_code.settings import dockerfile
 
 USUAL_FILE: Final = "requirements.txt"
+
+
+def has_module(code: Code, name: str) -> bool:
+    """Return whether importing a name runs a file of the user's, or gives a folder with such files."""
+    place = code.folder
+    parts = name.split(".")
+    for part in parts:
+        place /= part
+        if (place / "__init__.py").is_file() or place.with_name(f"{part}.py").is_file():
+            return True
+    return f"{parts[0]}.py" in code.modules or any(place.glob("*.py"))
+
+
+def imported_by(code: Code, modules: Iterable[str], scripts: Collection[str]) -> Imported:
+    """Follow the imports of some modules and scripts; raise `UsageError` for invalid Python, or `OSError`."""
+
+    def read(name: str) -> bytes | None:
+        if name in code.modules:
+            return code.modules[name].encode()
+        return (code.folder / name).read_bytes() if (code.folder / name).is_file() else None
+
+    imported = follow_imports(read, modules, scripts)
+    for name, error in imported.errors.items():
+        raise UsageError(f"{code.folder / name} is not valid Python: {error}")
+    homes = [code, *(Code((code.folder / script).parent) for script in scripts)]
+    for name in list(imported.libraries):
+        if any(has_module(home, name.removesuffix(".*")) for home in homes):  # a package without __init__.py
+            del imported.libraries[name]
+    return imported
 
 
 def unlisted(libraries: Collection[str], requirements: Iterable[Required]) -> list[str]:

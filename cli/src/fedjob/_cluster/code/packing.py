@@ -7,13 +7,14 @@ only if the image lacks the trainer. A federation's sites get an archive too.
 
 import os
 import shlex
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from fedjob._cluster.client import Cluster
-from fedjob._cluster.code.config_map import Archive, continued_digest
+from fedjob._cluster.code.config_map import Archive
 from fedjob._cluster.code.exclusions import NAMED_ONLY, Why
 from fedjob._cluster.code.images import (
     Image,
@@ -24,9 +25,8 @@ from fedjob._cluster.code.images import (
     library_of,
     stock_name,
 )
-from fedjob._cluster.code.libraries import image_recipe, library_advice, unlisted
-from fedjob._cluster.code.selection import Selection, module_paths
-from fedjob._cluster.code.tracked import tracked_files
+from fedjob._cluster.code.libraries import has_module, image_recipe, imported_by, library_advice, unlisted
+from fedjob._cluster.code.selection import SMALLER_FOLDER, Selection
 from fedjob._errors import FedjobError, UsageError, file_errors
 from fedjob._local.code import Code
 from fedjob._manifest.requirements import requirements_of
@@ -39,15 +39,15 @@ from fedjob_operator._core.state.clients import needs_evaluator
 from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._policy.script_commands import ScriptCommand
 from fedjob_protocol._registry.references import module_of
-from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, digest_of, pack
-from fedjob_protocol._user_code.imports import ImportCertainty
+from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES, MAX_FILES, MAX_UNPACKED_BYTES, pack
+from fedjob_protocol._user_code.imports import ImportCertainty, Imported
 from fedjob_protocol._user_code.requirements import Required
 from fedjob_protocol._user_code.settings import entry_modules
 
 SHOWN: Final = 8
 """Files that are named for each reason to leave them out."""
 MAX_LIST_BYTES: Final = 128 << 10
-"""Limit of all paths of an archive with tracked files. They go into an annotation, and all annotations have 256 KiB."""
+"""Limit of all paths of an archive. They go into an annotation, and all annotations have 256 KiB."""
 _ON_TORCH: Final = frozenset(
     {"accelerate", "lightning", "monai", "nnunetv2", "peft", "pytorch_lightning", "timm", "torchvision"}
     | {"hydra", "transformers", "trl"}
@@ -80,7 +80,7 @@ class _Trainer:
         """Return whether the user's code has it."""
         if self.command:
             return (code.folder / self.command.script).is_file()
-        return any(module_paths(code, module) for module in self.entries)
+        return any(has_module(code, module) for module in self.entries)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,14 +110,13 @@ def archive_for(
     if stated.config_map and stated.requirements and not (code.folder / stated.requirements).exists():
         return None  # the job has been submitted before, from another folder
     requirements = requirements_of(job, code)
-    recipients = _recipients(cluster, job, code, include, is_wanted=is_wanted)
+    recipients = _recipients(cluster, job, code, is_wanted=is_wanted)
     if not recipients.trainers and not recipients.algorithm and not stated.requirements:
         return None
 
     on_chart_image = [trainer for trainer in recipients.trainers if not trainer.has_image]
     try:
-        needed = _select(job, code, recipients.trainers, include, recipients.algorithm)
-        content = _packed(needed, code)
+        sent, content = _packed(job, code, recipients, include)
     except UsageError as error:
         would_lack_trainer = recipients.chart_image is Image.STOCK and on_chart_image
         if not recipients.is_fallback or would_lack_trainer:
@@ -125,17 +124,10 @@ def archive_for(
         warn_unsent(error)
         return None
 
-    # Only the imports of groups on the chart's image can be checked, so their files are selected separately.
-    is_same_selection = on_chart_image == recipients.trainers and not recipients.algorithm
-    checked = needed if is_same_selection else _select(job, code, on_chart_image, include)
+    checked = _imported(code, on_chart_image)  # nothing is known about other images
     has_torch = "torch" in _libraries(checked, ImportCertainty.OPTIONAL) or _wants_torch(stated, requirements)
     _check_libraries(cluster, job, code, checked, recipients.chart_image, has_torch=has_torch)
-    _warn_without_torch(job, code, recipients.trainers, include)
-
-    sent = needed
-    # A claim can only be continued with the same archive, and earlier releases sent no tracked files.
-    if digest_of(content) != continued_digest(cluster, job):
-        sent, content = _with_tracked(needed, content, code, has_sites=recipients.has_sites)
+    _warn_without_torch(code, recipients.trainers)
     _describe(recipients, sent, code, len(content))
 
     groups = list(dict.fromkeys(trainer.group for trainer in recipients.trainers))
@@ -143,11 +135,9 @@ def archive_for(
     return Archive(content, sorted(sent.files), fields)
 
 
-def _recipients(
-    cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...], *, is_wanted: bool
-) -> _Recipients:
+def _recipients(cluster: Cluster, job: FederatedJob, code: Code, *, is_wanted: bool) -> _Recipients:
     """Choose the programs that get the archive, by the images that they will run."""
-    algorithm = _for_aggregator(cluster, job, code, include)
+    algorithm = _for_aggregator(cluster, job, code)
     for_sites = [*_for_sites(job, code).values()] if code.goes_to_sites else []
     in_pods = list(_trainers(job))
     chart_image = Image.CUSTOM if all(trainer.has_image for trainer in in_pods) else default_image(cluster)
@@ -216,15 +206,10 @@ def site_modules(job: FederatedJob) -> dict[str, list[str]]:
 
 
 def archive_for_sites(job: FederatedJob, code: Code, include: tuple[str, ...]) -> bytes:
-    """Pack the classes that the sites of a run on this machine import; raise `UsageError` if they cannot be sent."""
+    """Pack the code for the sites of a run on this machine; raise `UsageError` if it cannot be sent."""
     trainers = [*_for_sites(job, code).values()]
-    selection = _select(job, code, trainers, include)
-    try:
-        content = _packed(selection, code)
-    except UsageError as error:
-        raise UsageError(f"{error.message}; send less, or ask the sites to install and list your classes") from None
-    selection, content = _with_tracked(selection, content, code, has_sites=True)
     recipients = _Recipients(trainers, algorithm=[], chart_image=Image.CUSTOM, has_sites=True, is_fallback=False)
+    selection, content = _packed(job, code, recipients, include)
     _describe(recipients, selection, code, len(content))
     return content
 
@@ -261,18 +246,18 @@ def warn_unsent(error: FedjobError) -> None:
     warn(f"warning: no code is sent, so the job fails unless the group's or the chart's image has the trainer: {error}")
 
 
-def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code, include: tuple[str, ...]) -> list[str]:
+def _for_aggregator(cluster: Cluster, job: FederatedJob, code: Code) -> list[str]:
     """Return the algorithm's module if it is in the code; raise `UsageError` if the aggregator could not import it."""
     if (module := module_of(job.spec.strategy.name)) is None:
         return []
-    modules = [module] if module_paths(code, module) else []
+    modules = [module] if has_module(code, module) else []
     has_own_image = brings_code(job.spec.aggregator.template, "aggregator")
     may_be_in_stored_code = job.spec.code is not None and job.spec.code.config_map and not modules
     if has_own_image or may_be_in_stored_code:
         return modules
-    selection = _select(job, code, trainers=[], include=include, more=[module])
+    imported = _imported(code, trainers=[], more=[module])
     requirements = requirements_of(job, code)
-    if missing := unlisted(lacking_in_aggregator(_libraries(selection, ImportCertainty.CERTAIN)), requirements):
+    if missing := unlisted(lacking_in_aggregator(_libraries(imported, ImportCertainty.CERTAIN)), requirements):
         problem = f"the algorithm needs {', '.join(missing)}, which the stock aggregator image lacks"
         if modules:
             advice = "Import what only sites need inside `contribute`, and keep the trainer in another file"
@@ -305,22 +290,16 @@ def _trainers(job: FederatedJob) -> Iterator[_Trainer]:
             yield _Trainer(group.name, module, entries=[module], has_image=has_image)
 
 
-def _select(
-    job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...], more: Iterable[str] = ()
-) -> Selection:
-    """Return the files that some trainers, and ``more`` modules, need."""
-    spec = job.spec
+def _imported(code: Code, trainers: list[_Trainer], more: Iterable[str] = ()) -> Imported:
+    """Return what some trainers, and ``more`` modules, import."""
     modules = [module for trainer in trainers for module in (trainer.module, *trainer.entries) if module]
     commands = [trainer.command for trainer in trainers if trainer.command]
     with file_errors(code.folder):
-        texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
-        scripts = [command.script for command in commands]
-        file = spec.code.requirements if spec.code else None
-        selection = Selection(code, [*modules, *more], include, texts, scripts=scripts, requirements=file)
+        imported = imported_by(code, [*modules, *more], [command.script for command in commands])
     has_torchrun = any(command.torchrun_processes for command in commands)
-    if has_torchrun or (commands and _libraries(selection, ImportCertainty.OPTIONAL) & _ON_TORCH):
-        selection.libraries["torch"] = ImportCertainty.CERTAIN
-    return selection
+    if has_torchrun or (commands and _libraries(imported, ImportCertainty.OPTIONAL) & _ON_TORCH):
+        imported.libraries["torch"] = ImportCertainty.CERTAIN
+    return imported
 
 
 def _argument_values(trainers: Iterable[_Trainer]) -> list[str]:
@@ -360,9 +339,9 @@ def _texts(value: object) -> Iterator[str]:
             yield from _texts(item)
 
 
-def _libraries(selection: Selection, least: ImportCertainty) -> set[str]:
-    """Return the libraries that the selected files import with at least this certainty."""
-    return {library_of(name) for name, need in selection.libraries.items() if need >= least}
+def _libraries(imported: Imported, least: ImportCertainty) -> set[str]:
+    """Return the libraries that are imported with at least this certainty."""
+    return {library_of(name) for name, need in imported.libraries.items() if need >= least}
 
 
 def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
@@ -379,11 +358,11 @@ def _report_absent(trainer: _Trainer, code: Code, image: Image) -> None:
 
 
 def _check_libraries(
-    cluster: Cluster, job: FederatedJob, code: Code, selection: Selection, image: Image, *, has_torch: bool
+    cluster: Cluster, job: FederatedJob, code: Code, imported: Imported, image: Image, *, has_torch: bool
 ) -> None:
     if has_torch and image is Image.STOCK:  # the chart has another image for PyTorch
         image = default_image(cluster, has_torch=True)
-    libraries = _libraries(selection, ImportCertainty.LIKELY)
+    libraries = _libraries(imported, ImportCertainty.LIKELY)
     missing = unlisted(lacking(libraries, has_torch=has_torch), requirements_of(job, code))
     if image is Image.CUSTOM or not missing:
         return
@@ -395,58 +374,58 @@ def _check_libraries(
         return
     else:
         remedy = library_advice(job, code, libraries)
-    if image is Image.STOCK and _libraries(selection, ImportCertainty.CERTAIN).intersection(missing):
+    if image is Image.STOCK and _libraries(imported, ImportCertainty.CERTAIN).intersection(missing):
         raise UsageError(problem, remedy=remedy)
     warn(f"warning: {problem}, so the job may fail. {remedy}")
 
 
-def _warn_without_torch(job: FederatedJob, code: Code, trainers: list[_Trainer], include: tuple[str, ...]) -> None:
+def _warn_without_torch(code: Code, trainers: list[_Trainer]) -> None:
     for trainer in trainers:
         lacks_torch = trainer.stock_name in ("client", "client-cuda")
-        if lacks_torch and "torch" in _libraries(_select(job, code, [trainer], include), ImportCertainty.LIKELY):
+        if lacks_torch and "torch" in _libraries(_imported(code, [trainer]), ImportCertainty.LIKELY):
             problem = f"group {trainer.group} imports torch, which the stock image {trainer.stock_name} lacks"
             warn(f"warning: {problem}, so the job may fail; name client-torch, or no image")
 
 
-def _packed(selection: Selection, code: Code) -> bytes:
-    content, excess = _within_limits(selection)
-    if excess:
-        copies = {name.partition("/")[0] for name in selection.sizes}
-        raise UsageError(
-            f"the code has {excess}", remedy=image_recipe(code, _libraries(selection, ImportCertainty.LIKELY), copies)
-        )
-    return content
-
-
-def _within_limits(selection: Selection) -> tuple[bytes, str | None]:
-    """Return the archive of a selection, or else the limit that it exceeds."""
-    sizes = selection.sizes
-    if len(sizes) > MAX_FILES:
-        excess = f"{len(sizes)} files, but the limit is {MAX_FILES}"
-    elif sum(sizes.values()) > MAX_UNPACKED_BYTES:
-        excess = f"{sum(sizes.values()):,} bytes, but the limit is {MAX_UNPACKED_BYTES:,}"
-    elif len(content := pack(selection.files)) > MAX_ARCHIVE_BYTES:
-        excess = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}"
-    else:
-        return content, None
-    largest = ", ".join(f"{name} ({sizes[name]:,})" for name in sorted(sizes, key=lambda name: -sizes[name])[:3])
-    return b"", f"{excess}; the largest files are {largest}"
-
-
-def _with_tracked(selection: Selection, content: bytes, code: Code, *, has_sites: bool) -> tuple[Selection, bytes]:
-    """Add the Python files that Git tracks to a selection and its archive, if they all fit."""
-    if not (tracked := tracked_files(code.folder)):
-        return selection, content
+def _packed(
+    job: FederatedJob, code: Code, recipients: _Recipients, include: tuple[str, ...]
+) -> tuple[Selection, bytes]:
+    """Select and pack the files; raise `UsageError` if they exceed a limit."""
+    spec = job.spec
+    imported = _imported(code, recipients.trainers, recipients.algorithm)
+    texts = _texts([dump(spec.model), dump(spec.training), dict(spec.strategy.parameters)])
     with file_errors(code.folder):
-        whole = selection.with_tracked(tracked, for_sites=has_sites)
-    whole_content, excess = _within_limits(whole)
-    if not excess and len("\n".join(whole.files).encode()) > MAX_LIST_BYTES:
-        excess = f"paths of more than {MAX_LIST_BYTES:,} bytes"
-    if not excess:
-        return whole, whole_content
-    effect = f"So only the files that the trainer imports are sent; add others with {option('--include')}"
-    warn(f"warning: the Python files that Git tracks do not fit: they have at least {excess}. {effect}")
-    return selection, content
+        selection = Selection(
+            code,
+            imported.sources,
+            include,
+            [*imported.texts, *texts],
+            scripts=[trainer.command.script for trainer in recipients.trainers if trainer.command],
+            requirements=spec.code.requirements if spec.code else None,
+            for_sites=recipients.has_sites,
+        )
+    sizes = Counter(selection.sizes)
+    tops = Counter(name.partition("/")[0] for name in sizes)
+    largest = f"the largest files are {_most(sizes)}"
+    if len(sizes) > MAX_FILES:
+        excess = f"more than {MAX_FILES} files, which is the limit; most are in {_most(tops)}"
+    elif len("\n".join(sizes).encode()) > MAX_LIST_BYTES:
+        excess = f"paths of more than {MAX_LIST_BYTES:,} bytes, which is the limit; most are in {_most(tops)}"
+    elif sizes.total() > MAX_UNPACKED_BYTES:
+        excess = f"{sizes.total():,} bytes, but the limit is {MAX_UNPACKED_BYTES:,}; {largest}"
+    elif len(content := pack(selection.files)) > MAX_ARCHIVE_BYTES:
+        excess = f"{len(content):,} bytes when compressed, but the limit is {MAX_ARCHIVE_BYTES:,}; {largest}"
+    else:
+        return selection, content
+    if recipients.has_sites:
+        other = "Ask the sites to install and list your classes."
+    else:
+        other = image_recipe(code, _libraries(imported, ImportCertainty.LIKELY), tops)
+    raise UsageError(f"the code in {code.folder} has {excess}", remedy=f"{SMALLER_FOLDER}\nOr: {other}")
+
+
+def _most(counts: Counter[str]) -> str:
+    return ", ".join(f"{name} ({count:,})" for name, count in counts.most_common(3))
 
 
 def _describe(recipients: _Recipients, selection: Selection, code: Code, size: int) -> None:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from fedjob._cluster.code.selection import Selection
+from fedjob._cluster.code.libraries import imported_by
 from fedjob._errors import UsageError
 from fedjob._local.code import Code
 from fedjob._observer import warn
@@ -62,13 +62,13 @@ class ScriptUse:
 
 def script_use(code: Code, script: str) -> ScriptUse:
     """Read a script in the user's folder; raise `UsageError` if it is not valid Python, or `OSError`."""
+    imported = imported_by(code, (), [script])
     with warnings.catch_warnings(action="ignore"):  # Python warns of the user's syntax when the script runs
-        selection = Selection(code, (), scripts=[script], stays_here=True)
-        nodes = list(_nodes(source for name, source in selection.files.items() if name.endswith(".py")))
+        nodes = [node for source in imported.sources.values() for node in ast.walk(ast.parse(source))]
     calls = [node for node in nodes if isinstance(node, ast.Call)]
     loops = _calls_of("rounds", nodes)
     is_federated = bool(_calls_of("federate", nodes))
-    libraries = {name.partition(".")[0] for name in selection.libraries}
+    libraries = {name.partition(".")[0] for name in imported.libraries}
     creates_trainer = any(ast.unparse(call.func).endswith("Trainer") for call in calls)
     reports = any(isinstance(node, ast.Attribute) and node.attr == "report" for node in nodes)
     return ScriptUse(
@@ -126,12 +126,6 @@ def _in_order(parent: ast.AST) -> Iterator[ast.AST]:
         if not is_scope:
             yield node
             yield from _in_order(node)
-
-
-def _nodes(sources: Iterable[bytes]) -> Iterator[ast.AST]:
-    for source in sources:
-        with suppress(SyntaxError, ValueError):  # a module of a package that the script does not import
-            yield from ast.walk(ast.parse(source))
 
 
 def _calls_of(function: str, nodes: list[ast.AST]) -> list[ast.Call]:

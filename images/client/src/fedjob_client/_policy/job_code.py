@@ -8,7 +8,6 @@ an archive also lists the libraries that it imports, each with its `ImportCertai
 import shutil
 import sys
 import unicodedata
-import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
@@ -22,7 +21,7 @@ from fedjob_protocol._federation.jobs import JobFile
 from fedjob_protocol._packages import OUR_PACKAGES
 from fedjob_protocol._registry.references import is_script, module_of
 from fedjob_protocol._user_code.archive import unpack
-from fedjob_protocol._user_code.imports import ImportCertainty, references
+from fedjob_protocol._user_code.imports import ImportCertainty, follow_imports
 from fedjob_protocol._user_code.settings import entry_modules
 from fedjob_protocol.config import ClientConfig
 
@@ -110,54 +109,26 @@ def outline(folder: Path, digest: str, config: ClientConfig) -> CodeOutline:
 
 @lru_cache(64)
 def _outline(folder: Path, digest: str, entries: tuple[str, ...], script: str | None) -> CodeOutline:
-    """Walk the imports from the entries and the script. A chain of imports is as certain as its least certain link."""
     files = code_files(folder, digest)
-    modules = _module_files(files)
-    syntax_errors: list[str] = []
-
-    def imports_of(path: str, *, is_main: bool = False) -> Iterable[tuple[str, ImportCertainty]]:
-        try:
-            with warnings.catch_warnings(action="ignore"):
-                return references(files[path], path, is_main=is_main).imports
-        except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
-            python = f"Python {sys.version_info.major}.{sys.version_info.minor}"
-            syntax_errors.append(f"{quote(path)} is not valid in the site's {python}: {error}")
-            return ()
-
-    certainties: dict[str, ImportCertainty] = {}
-    pending = [(entry, ImportCertainty.CERTAIN) for entry in entries if entry in modules]
-    importable = list(files)
+    modules = _modules(files)
     sent_script = script if script and _has_script(files, script) else None
-    if sent_script:
-        # Python imports from a script's folder first, so the files there are top-level modules too.
+    importable = list(files)
+    if sent_script:  # the files in its folder are top-level modules too
         prefix = sent_script.removesuffix(PurePosixPath(sent_script).name)
-        beside = [name.removeprefix(prefix) for name in files if name.startswith(prefix)]
-        modules |= {module: prefix + name for module, name in _module_files(beside).items()}
-        importable += beside
-        pending += imports_of(sent_script, is_main=True)
-    while pending:
-        name, certainty = pending.pop()
-        is_known = name in certainties and certainties[name] >= certainty
-        if not name or is_known:
-            continue
-        certainties[name] = certainty
-        package, _, _ = name.rpartition(".")
-        pending.append((package, certainty))  # importing a module imports its package too
-        if path := modules.get(name):
-            for imported, link_certainty in imports_of(path):
-                pending.append((imported, min(certainty, link_certainty)))
+        importable += [name.removeprefix(prefix) for name in files if name.startswith(prefix)]
+    imported = follow_imports(files.get, filter(modules.__contains__, entries), filter(None, [sent_script]))
     in_archive = {name.partition("/")[0].removesuffix(".py") for name in importable}
-    libraries = {}
-    for name, certainty in certainties.items():
-        is_top_level = "." not in name
-        if is_top_level and name not in in_archive:
-            libraries[name] = certainty
+    libraries: dict[str, ImportCertainty] = {}
+    for name, certainty in imported.libraries.items():
+        if (top := name.partition(".")[0]) not in in_archive:
+            libraries[top] = max(certainty, libraries.get(top, certainty))
+    invalid = f"is not valid in the site's Python {sys.version_info.major}.{sys.version_info.minor}"
     return CodeOutline(
-        modules=frozenset(_module_files(files)),
-        top_level_names=frozenset(module.partition(".")[0] for module in modules),
+        modules=modules,
+        top_level_names=frozenset(module.partition(".")[0] for module in _modules(importable)),
         libraries=libraries,
         script=sent_script,
-        syntax_errors=tuple(syntax_errors),
+        syntax_errors=tuple(f"{quote(path)} {invalid}: {error}" for path, error in imported.errors.items()),
     )
 
 
@@ -169,14 +140,10 @@ def _has_script(files: Mapping[str, bytes], script: str) -> bool:
     return script in files
 
 
-def _module_files(files: Iterable[str]) -> dict[str, str]:
-    """Return the source file of each module that can be imported from an archive."""
-    modules = {}
-    for file in sorted(files):  # a package comes after a module of its name, and wins as on import
-        path = file.removesuffix(".py").removesuffix("/__init__")
-        if file.endswith(".py") and path and "." not in path:
-            modules[path.replace("/", ".")] = file
-    return modules
+def _modules(files: Iterable[str]) -> frozenset[str]:
+    """Return the modules that can be imported from an archive."""
+    paths = (file.removesuffix(".py").removesuffix("/__init__") for file in files if file.endswith(".py"))
+    return frozenset(path.replace("/", ".") for path in paths if path and "." not in path)
 
 
 def _is_portable(name: str) -> bool:
