@@ -116,6 +116,16 @@ def test_the_map_names_every_folder():
     assert [folder for folder in sorted(folders - {"requirements"}) if f"{folder}/" not in text] == []
 
 
+def test_the_reading_path_starts_at_code_that_exists():
+    text = ARCHITECTURE.read_text(encoding="utf-8")
+    stops = re.findall(r"^\| \d+ \| \[.+?\]\((.+?)\) \| `(.+?)` \|", text, re.MULTILINE)
+    assert stops
+    for path, start in stops:
+        source = (ROOT / path).read_text(encoding="utf-8")
+        for name in start.split("."):
+            assert re.search(rf"(class|def) {name}\b", source), f"{path} has no {start}"
+
+
 def test_the_readme_links_to_every_section_of_the_manual():
     linked = {Path(link).parent for link in links(README)}
     assert {page.parent.relative_to(ROOT) for page in ROOT.glob("docs/*/*.md")} - linked == set()
