@@ -6,7 +6,7 @@ drafts a manifest. A custom trainer may give names its own meaning, so its group
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from pydantic import BaseModel, ValidationError
 
@@ -17,11 +17,15 @@ from fedjob_operator._api.types import EvaluationMode
 from fedjob_operator._api.workload import rules_of
 from fedjob_operator._validation.training import torch_problems
 from fedjob_protocol._registry.builtin import DATA_SETS, MODELS
+from fedjob_protocol._tables.csv_columns import CSV
 from fedjob_protocol._tables.summary import IMAGES, TEXTS
 from fedjob_protocol.config import DataOverride
 
 Known: TypeAlias = Mapping[str, type[BaseModel]]
 """The pydantic class of the parameters of each built-in model, data set or the like, by its name."""
+
+_FILE_FORMAT: Final = frozenset({"header", "delimiter", "decimal", "encoding", "sheet"})
+"""The parameters of ``csv`` that say how a file is written, and not what a job learns from it."""
 
 
 def parameter_problems(path: str, given: Mapping[str, object], kind: type[BaseModel]) -> Iterator[Problem]:
@@ -81,6 +85,7 @@ def builtin_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     elif built_in_model_name(spec) is not None:
         yield from _name_or_parameter_problems("spec.model", spec.model.name, spec.model.parameters, MODELS)
     yield from _data_problems(spec)
+    yield from _dropped_parameter_problems(spec)
     yield from rules.data_set_problems(spec)
     yield from torch_problems(spec)
 
@@ -105,6 +110,23 @@ def _data_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
             schema = DATA_SETS.get(spec.data.name)
             if schema is not None:
                 yield from parameter_problems(f"{path}.parameters", override.parameters, schema)
+
+
+def _dropped_parameter_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
+    """Refuse an override of ``csv`` that only describes its file, and so drops the label or scale of the job."""
+    if spec.data is None or spec.data.name != CSV:
+        return
+    dropped = ", ".join(name for name in spec.data.parameters if name not in _FILE_FORMAT)
+    if not dropped:
+        return
+    overrides = {f"spec.clientGroups[{index}].data": group.data for index, group in enumerate(spec.client_groups)}
+    overrides["spec.evaluation.data"] = spec.evaluation.data
+    for path, override in overrides.items():
+        if override is None or override.name is not None or not override.parameters:
+            continue
+        if _FILE_FORMAT.issuperset(override.parameters):
+            cause = f"replace all of spec.data.parameters, so this file would be read without {dropped}"
+            yield Problem(f"{path}.parameters", f"{cause}; repeat the job's parameters here")
 
 
 def _shared_data_problems(spec: FederatedJobSpec, overrides: Sequence[DataOverride]) -> Iterator[Problem]:
