@@ -103,6 +103,13 @@ def test_a_missing_or_damaged_catalogue_is_named(tmp_path):
         read_table(path, FileFormat(), Wanted())
 
 
+def test_an_npy_file_is_not_taken_for_damaged_text():
+    file = io.BytesIO()
+    np.save(file, np.zeros((3, 2)))
+    with pytest.raises(DataError, match="is an npy file; save the array as npz"):
+        read(file.getvalue())
+
+
 def test_packed_files_are_read_within_a_limit():
     assert content_of(read(gzip.compress(CLEAN.encode()))) == CONTENT
     with pytest.raises(DataError, match="bytes or more unpacked"):

@@ -233,6 +233,13 @@ def test_only_the_site_learns_the_name_near_a_misspelt_one(tmp_path, settings):
     assert "smoker" not in refused.value.public
 
 
+def test_a_name_in_the_wrong_code_page_points_to_the_encoding(tmp_path):
+    garbled = "věk".encode("cp1250").decode("cp1252")
+    with pytest.raises(ColumnError, match=r"correct data\.parameters\.encoding") as refused:
+        surveyed(tmp_path, [patients(0, **{garbled: ROW % 50})], Study(formula="ill ~ věk"))
+    assert garbled not in refused.value.public
+
+
 @pytest.mark.parametrize(
     ("usual", "extremes", "found"),
     [

@@ -36,6 +36,7 @@ _UNREADABLE: Final = {
         f"is packed, but not with gzip; unpack it, or if it is rda or rds, {_FROM_R}"
     ),
     rb"\x00{12}\xc2\xea\x81\x63": "is a catalogue of SAS; name the sas7bdat file beside it",
+    rb"\x93NUMPY": "is an npy file; save the array as npz, with numpy.savez(FILE, x=array), or as CSV",
     rb"SQLite format 3\x00": "is an SQLite database; export a table as CSV, or give it a `query` in a site's policy",
     rb"\*\*COMPRESSED\*\* ": "was written by PROC CPORT; save it as sas7bdat, or with the engine XPORT",
 }

@@ -27,6 +27,8 @@ def column_of(table: Table, key: str, purpose: str) -> Column:
     is_ignored = key in table.keys  # the file has it, but it was not read
     if is_ignored:
         remedy = "remove it from data.parameters.ignore"
+    elif garbled := _garbled_name(key, table.keys):
+        remedy = f"if {garbled!r} is that name with wrong letters, correct data.parameters.encoding; otherwise {remedy}"
     elif similar := near_names(key, table.keys):
         remedy = f"if you mean {similar[0]!r}, {remedy}"
     elif not table.has_header:
@@ -35,6 +37,14 @@ def column_of(table: Table, key: str, purpose: str) -> Column:
     message_for_site = f"{table.source}: {problem}; it has {shortened(table.keys, 20)}; {remedy}"
     message_for_server = f"its table {problem}"
     raise ColumnError(message_for_site, message_for_server)
+
+
+def _garbled_name(key: str, keys: Iterable[str]) -> str | None:
+    """Return a name that differs from ``key`` only outside ASCII, as it does if it was read in another code page."""
+    outline = key.encode("ascii", "replace")
+    if not outline.strip(b"?"):  # all names of this length in its script would match
+        return None
+    return next((other for other in keys if other.encode("ascii", "replace") == outline), None)
 
 
 def as_yes_or_no(column: Column, positive: Collection[str]) -> Column:
