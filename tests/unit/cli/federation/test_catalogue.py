@@ -74,6 +74,13 @@ def test_a_formula_declares_its_columns_and_levels_only_where_it_needs_them():
     assert found.notes[-1].startswith("yet to join: west")
 
 
+def test_an_event_that_only_the_alphabet_decides_is_refused_before_any_site_is_asked():
+    offers = dict.fromkeys(OFFERS, offer({"ill": words("ano", "ne")}))
+    with pytest.raises(fedjob.DataError, match="'ne' would count as the event"):
+        drafted(offers, FORMULA)
+    assert "the event is ill = ano" in " ".join(drafted(offers, FORMULA, positive=["ano"]).notes)
+
+
 @pytest.mark.parametrize(
     ("label", "model", "strategy", "classes"),
     [

@@ -7,7 +7,7 @@ which model and event the study will choose, where the catalogue shows that.
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from fedjob._errors import DataError
 from fedjob._federation.checks import CatalogueComparison
@@ -38,6 +38,9 @@ from fedjob_workloads._tables.drafting.federation.table_draft import (
 )
 from fedjob_workloads._tables.drafting.request import TablesRequest
 from fedjob_workloads._tables.formula.tree import FormulaError
+from fedjob_workloads._tables.survey.events import event_problems
+
+_PARAMETERS: Final = "strategy.parameters"
 
 
 def draft_study(request: TablesRequest, source: CatalogueSource) -> FederationDraft:
@@ -101,6 +104,11 @@ def _outcome_notes(study: StudyParameters, comparison: CatalogueComparison) -> l
     events = shortened([values[level] for level in outcome.events], 8)
     if not events:
         return []
+    if len(values) == 2 and not study.positive:  # the study would fail only after every site has approved it
+        others = [level for level in values if level not in outcome.events]
+        problems = event_problems(variable.text, outcome.events, others, is_stated=False, parameters=_PARAMETERS)
+        for problem in problems:
+            raise DataError(problem)
     choice = f"the model is {outcome.model}, and the event is {variable.text} = {events}"
     return [f"{choice}; {option('--positive')} sets another"]
 
