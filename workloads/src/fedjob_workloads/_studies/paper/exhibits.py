@@ -4,6 +4,7 @@ A method says what an *exhibit* shows. The macros in ``templates/exhibits.html``
 it, and escape all its text. Numbers are on the scale that the reader sees, so a ratio is not its logarithm.
 """
 
+from collections.abc import Sequence
 from typing import Annotated, Literal, TypeAlias
 
 from pydantic import Field
@@ -116,6 +117,13 @@ Exhibit: TypeAlias = Annotated[TextTable | Chart | Forest | Remark, Field(discri
 def table_row(*cells: str, is_indented: bool = False) -> TableRow:
     """Return a line of a table."""
     return TableRow(cells=cells, is_indented=is_indented)
+
+
+def step_series(name: str, points: list[ChartPoint], ticks: Sequence[float], at_risk: Sequence[int | None]) -> Series:
+    """Return a step curve that goes on to the last tick at which some of its rows are known to be at risk."""
+    end = max([points[-1].x, *(tick for tick, count in zip(ticks, at_risk, strict=True) if count)])
+    last = points[-1].model_copy(update={"x": end})
+    return Series(name=name, points=(*points, last), shape="Steps", at_risk=tuple(at_risk))
 
 
 def interval_text(estimate: float | None, low: float | None = None, high: float | None = None) -> str:

@@ -21,12 +21,12 @@ _HEIGHT: Final = 260
 _SQUARE: Final = 320
 
 
-def exhibit_figures(report: Report, exhibits: Iterable[Exhibit]) -> Iterator[Figure]:
-    """Yield the figure of each exhibit that has something to draw."""
+def exhibit_figures(report: Report, exhibits: Iterable[Exhibit], inset: str = "") -> Iterator[Figure]:
+    """Yield the figure of each exhibit that has something to draw. Charts get ``inset`` at their bottom left."""
     draw = macros(report, templates(__package__).get_template("exhibits.svg"))
     for exhibit in exhibits:
         if isinstance(exhibit, Chart) and any(series.points for series in exhibit.series):
-            yield exhibit.name, draw.chart(exhibit, _plane(exhibit))
+            yield exhibit.name, draw.chart(exhibit, _plane(exhibit), inset)
         elif isinstance(exhibit, Forest) and any(line.estimate is not None for line in exhibit.lines):
             yield exhibit.name, _forest(exhibit, draw)
 

@@ -10,7 +10,7 @@ from fedjob_protocol._tables.fit import HypothesisTest
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._studies.paper.by_time import CurveGroups, Probability, cause_title, outcome_of_test
 from fedjob_workloads._studies.paper.document import Paper, Place
-from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series
+from fedjob_workloads._studies.paper.exhibits import Chart, ChartPoint, Exhibit, Remark, Series, step_series
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
 from fedjob_workloads._studies.schemas.survival import IncidenceCurve
@@ -81,13 +81,10 @@ def _write(words: Wording, report: Paper) -> Passage | None:
 
 
 def _series(curve: IncidenceCurve, ticks: Sequence[float], groups: CurveGroups) -> Series:
-    """Return a curve from 0 to the last time at which some of its rows are known to be at risk."""
     at_risk = tuple(groups.at_risk(curve.group, count) for count in curve.at_risk)
     points = [ChartPoint(x=0, y=0, low=0, high=0)]
     points += [ChartPoint(x=point.time, y=point.estimate, low=point.low, high=point.high) for point in curve.points]
-    end = max([points[-1].x, *(tick for tick, count in zip(ticks, at_risk, strict=True) if count)])
-    points.append(points[-1].model_copy(update={"x": end}))
-    return Series(name=groups.title(curve.group), points=tuple(points), shape="Steps", at_risk=at_risk)
+    return step_series(groups.title(curve.group), points, ticks, at_risk)
 
 
 TOPIC: Final = Topic(place=Place.OUTCOMES, lists=(_CURVES, _STATED, _TESTS), write=_write)
