@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from fedjob_operator._report.document import ArmTable, Cell, FittedModel, Metrics, Report, Row, RowFlow, Variable
 from fedjob_protocol._records.site_names import site_level
 from fedjob_protocol._tables.keys import name_key
-from fedjob_workloads._studies.paper.by_arm import arm_table, fixed_variables, has_hidden
+from fedjob_workloads._studies.paper.by_arm import arm_table, fixed_variables, hides_figures
 from fedjob_workloads._studies.paper.by_site import site_table
 from fedjob_workloads._studies.paper.caveats import caveats, conditions
 from fedjob_workloads._studies.paper.curves import group_curves
@@ -212,7 +212,7 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
     without_crude: set[str] = set()
     if with_hidden_outcome or words.may_have_tiny_site:
         without_crude.add(SITE)
-    if _hides_outcomes(arms):
+    if hides_figures(arms, (variable for variable in arms.variables if variable.role == "Outcome")):
         without_crude.update((by, words.by or "", *by_columns))
     crude = list(crude_estimates(result, names, _level_sizes(words, by), without_crude, min_count))
     if not words.settings.has_table_one:  # without Table 1, only the cells of the arms are known to be large
@@ -232,15 +232,6 @@ def _estimate_fields(words: Wording, arms: ArmTable, by_site: Sequence[Variable]
         "tests": tuple(map(names.test, fit.tests)),
         "site_effects": tuple(site_effects(effects, names, without_effect) for effects in result.heterogeneity),
     }
-
-
-def _hides_outcomes(arms: ArmTable) -> bool:
-    """Return whether the table by arm hides a size, a count of events, or a figure of the outcome."""
-    rows = [arms.rows, arms.events]
-    for variable in arms.variables:
-        if variable.role == "Outcome":
-            rows += [variable.numbers, *variable.levels]
-    return any(has_hidden(row) for row in rows if row is not None)
 
 
 def _level_sizes(words: Wording, by: str) -> Mapping[str, Mapping[str, int]]:

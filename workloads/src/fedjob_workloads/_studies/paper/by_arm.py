@@ -10,7 +10,7 @@ A *line* is a row of the table, such as one level of a variable. ``described`` i
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from fedjob_operator._report.document import ArmCell, ArmRow, ArmTable, ArmVariable
@@ -88,6 +88,14 @@ def fixed_variables(words: Wording) -> set[str]:
 def has_hidden(row: ArmRow) -> bool:
     """Return whether a line has a hidden cell."""
     return HIDDEN_CELL in (row.overall, *row.groups.values())
+
+
+def hides_figures(table: ArmTable, variables: Iterable[ArmVariable]) -> bool:
+    """Return whether a table hides a size, a count of events, or a figure of one of these variables."""
+    rows = [table.rows, table.events]
+    for variable in variables:
+        rows += [variable.numbers, *variable.levels]
+    return any(has_hidden(row) for row in rows if row is not None)
 
 
 def tells_small_count(rows: int, mean: float, deviation: float, min_count: int) -> bool:

@@ -8,7 +8,7 @@ anyway, so its owner still gets the matrix in Python. A project's researcher has
 from typing import Any, Final
 
 from fedjob_operator._report.document import HIDDEN, Report
-from fedjob_workloads._studies.paper.by_arm import has_hidden
+from fedjob_workloads._studies.paper.by_arm import hides_figures
 from fedjob_workloads._studies.paper.document import Paper, Place
 from fedjob_workloads._studies.paper.topic import Passage, RecordList, Topic
 from fedjob_workloads._studies.paper.wording import Wording
@@ -97,11 +97,7 @@ def _hides_sums_of_model(words: Wording, paper: Report) -> bool:
         return True
     if paper.baseline is None:
         return False
-    rows = [paper.baseline.rows, paper.baseline.events]
-    for variable in paper.baseline.variables:
-        if variable.name in modelled:
-            rows += [variable.numbers, *variable.levels]
-    return any(has_hidden(row) for row in rows if row is not None)
+    return hides_figures(paper.baseline, (each for each in paper.baseline.variables if each.name in modelled))
 
 
 TOPIC: Final = Topic(place=Place.TERMS, lists=(COVARIANCE,), write=_write)
