@@ -66,7 +66,7 @@ from fedjob_workloads._tables.formula.tree import FormulaError, Node
 from fedjob_workloads._tables.formula.tree import column as column_node
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.reader import read_table
-from fedjob_workloads._tables.reading.table import Column, Table, as_category
+from fedjob_workloads._tables.reading.table import Column, Table, as_worded_category
 from fedjob_workloads._tables.schemas import withheld
 from fedjob_workloads._tables.site.cells import column_of
 from fedjob_workloads._tables.site.declared import declared_kinds
@@ -186,7 +186,7 @@ class StudyTable(SiteTable):
                 if key not in named_keys:
                     yield column
             elif key in self.surveyed_rows:
-                coded = _with_levels(column) if key in factors else column
+                coded = as_worded_category(column) if key in factors else column
                 yield only_in(coded, self.offered_rows[self.surveyed_rows[key]]) if self.study.models else coded
 
     @property
@@ -397,15 +397,6 @@ def group_codes(table: Table, key: str, rows: Array) -> Values:
         column_of(table, key, "that the study names")  # raises the error for a missing column
     codes = table.groups[key][rows]
     return Values(np.where(codes < 0, np.nan, codes))
-
-
-def _with_levels(column: Column) -> Column:
-    """Return a column as a category. If the file says yes and no in words, so do its levels."""
-    category = as_category(column)
-    if not column.is_worded:
-        return category
-    words = tuple("yes" if level == YES else "no" for level in category.levels)
-    return replace(category, spellings=words)
 
 
 def _check_slopes(declared: Iterable[DeclaredColumn], slope_keys: Collection[str]) -> None:

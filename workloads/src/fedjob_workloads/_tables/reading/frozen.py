@@ -21,11 +21,11 @@ from fedjob_protocol._federation.projects import Project
 from fedjob_protocol._storage.durable import replacing
 from fedjob_protocol._tables.column_terms import CONTENTS
 from fedjob_protocol._tables.keys import is_number
-from fedjob_protocol._tables.summary import YES, Kind
+from fedjob_protocol._tables.summary import Kind
 from fedjob_protocol.wire import Answer
 from fedjob_workloads._tables.reading.options import Wanted
 from fedjob_workloads._tables.reading.split_column import GivenSplit
-from fedjob_workloads._tables.reading.table import Column, Table, as_category
+from fedjob_workloads._tables.reading.table import Column, Table, as_worded_category
 
 _Key = TypeVar("_Key")
 
@@ -263,18 +263,10 @@ def _as_wanted(column: Column, wanted: Wanted) -> Column:
     if column.kind is kind:
         return column
     if column.kind is Kind.NUMBER:
-        return _with_levels(column)
+        return as_worded_category(column)
     if column.kind is Kind.CATEGORY and all(map(is_number, column.levels)):
         numbers = np.array([*map(float, column.levels), np.nan])  # the last is for the code -1
         is_worded = any(map(str.isalpha, column.spellings))
         return replace(column, kind=kind, values=numbers[column.values], levels=(), spellings=(), is_worded=is_worded)
     problem = f"column {column.key!r} has {CONTENTS[column.kind]}, which a job cannot read as {CONTENTS[kind]}"
     raise RefusedError(f"data: {problem}; use it as it is, or leave it out")
-
-
-def _with_levels(column: Column) -> Column:
-    category = as_category(column)
-    if not column.is_worded:
-        return category
-    words = tuple("yes" if level == YES else "no" for level in category.levels)
-    return replace(category, spellings=words, is_worded=False)

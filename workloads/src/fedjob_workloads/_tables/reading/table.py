@@ -12,7 +12,7 @@ import numpy as np
 from fedjob_client._policy.cohort_state import CohortFlow
 from fedjob_client.data.dataset import Array
 from fedjob_protocol._tables.keys import value_key
-from fedjob_protocol._tables.summary import Kind
+from fedjob_protocol._tables.summary import YES, Kind
 from fedjob_workloads._tables.reading.split_column import GivenSplit
 
 
@@ -95,3 +95,12 @@ def as_category(column: Column) -> Column:
     levels = tuple(map(value_key, numbers.tolist()))
     codes = np.where(is_missing, -1, np.searchsorted(numbers, column.values))
     return replace(column, kind=Kind.CATEGORY, values=codes, levels=levels, spellings=levels)
+
+
+def as_worded_category(column: Column) -> Column:
+    """Return a column as a category. If the file says yes and no in words, so do its levels."""
+    category = as_category(column)
+    if not column.is_worded:
+        return category
+    words = tuple("yes" if level == YES else "no" for level in category.levels)
+    return replace(category, spellings=words, is_worded=False)
