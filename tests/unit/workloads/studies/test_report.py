@@ -166,6 +166,8 @@ def test_curves_have_medians_and_numbers_at_risk_and_their_names_stay_text():
     assert curve["median"] == pytest.approx(times.median())
     assert [at["count"] for at in curve["atRisk"]] == [(times >= at["time"]).sum() for at in curve["atRisk"]]
     assert {name, str(len(times))} < {*texts(report.figures["survival"])}
+    figure = report.figures["survival"]
+    assert (figure.count("<polyline"), figure.count("<polygon"), figure.count("Log-rank p")) == (2, 2, 1)
     assert name not in report.to_text()
     assert {test["section"] for test in report.tests} == {"logRank", "proportionalHazards"}
 
