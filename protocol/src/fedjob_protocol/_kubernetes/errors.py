@@ -30,6 +30,11 @@ class ApiRefusedError(ApiError):
         """True if the object already exists, or its version or UID does not match."""
         return self.status == 409
 
+    @property
+    def is_over_quota(self) -> bool:
+        """True if a ResourceQuota is used up."""
+        return self.status == 403 and "exceeded quota" in str(self)
+
 
 class LoginError(FedJobError):
     """There are no usable credentials for an API server."""

@@ -35,7 +35,6 @@ from fedjob_operator._adapters.kube.hold_ups import PATIENCE, PAUSE_SECONDS, exp
 from fedjob_operator._adapters.kube.hubs import Hubs, is_owned
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_view import hub_held_up, hub_view
-from fedjob_operator._adapters.kube.quotas import is_quota
 from fedjob_operator._adapters.kube.requested_jobs import RequestedJobs
 from fedjob_operator._adapters.kube.store import MAX_PROBLEMS, check_size, parse
 from fedjob_operator._api.common_metadata import refused_keys, with_metadata_advice
@@ -144,7 +143,7 @@ class HubKeeper:
         except ApiRefusedError as error:
             if error.is_conflict:
                 raise
-            reason = Reason.QUOTA_EXCEEDED if is_quota(error) else HubReason.OBJECT_REFUSED
+            reason = Reason.QUOTA_EXCEEDED if error.is_over_quota else HubReason.OBJECT_REFUSED
             return replace(seen, refusal=Obstacle(reason, with_metadata_advice(str(error))))
         return seen
 
@@ -189,7 +188,7 @@ class HubKeeper:
         try:
             await self._api.create(PODS, self._namespace, wanted, dry_run=True)
         except ApiRefusedError as error:
-            if not (error.is_conflict or is_quota(error)):  # the present pod still has the name, and uses quota
+            if not (error.is_conflict or error.is_over_quota):  # the present pod still has the name, and uses quota
                 raise _RefusedError(Reason.INVALID_POD_TEMPLATE, with_metadata_advice(str(error))) from error
         log.info("%s the hub of federation %s", "replacing" if pod else "starting", self.key)
         if pod:  # never by force: it may still write to the volume
@@ -221,7 +220,7 @@ class HubKeeper:
             await self._api.create(SECRETS, self._namespace, objects.secret())  # there is no permission to read it
         except ApiRefusedError as error:
             # A full quota also refuses a Secret that exists. If it is really missing, the pod's status will say so.
-            if not (error.is_conflict or is_quota(error)):
+            if not (error.is_conflict or error.is_over_quota):
                 raise
         if self.settings.network is not None:
             await self._keep(POLICIES, objects.policy(self.settings.network), federation)

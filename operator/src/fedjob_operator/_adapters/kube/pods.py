@@ -36,7 +36,6 @@ from fedjob_operator._adapters.kube.kueue import shape_problem
 from fedjob_operator._adapters.kube.limit_ranges import settings_in
 from fedjob_operator._adapters.kube.pod_cache import PodCache
 from fedjob_operator._adapters.kube.pod_view import pod_uid
-from fedjob_operator._adapters.kube.quotas import is_quota, unmet_quota
 from fedjob_operator._adapters.kube.volumes import VolumeRefusedError, Volumes, is_leftover
 from fedjob_operator._api.common_metadata import with_metadata_advice
 from fedjob_operator._api.resolve import federation_of
@@ -219,8 +218,7 @@ class KubePods:
             self._dry_run(job, where, action, settings)
             for where, action in sample_pods(job, has_evaluator=needs_evaluator(job))
         ]
-        refusals = [answer for answer in await asyncio.gather(*dry_runs) if answer]
-        problem = unmet_quota(refusals) or next(iter(refusals), None)
+        problem = next(filter(None, await asyncio.gather(*dry_runs)), None)
         problem = problem or await shape_problem(self.api, job, settings)
         check = PodCheck(generation=job.metadata.generation, problem=problem[:MAX_MESSAGE] if problem else None)
         if not problem and (unusable := await self._claim_problem(job)):
@@ -250,7 +248,7 @@ class KubePods:
             return f"{where}: {error}"
         except ApiRefusedError as error:
             # The pod is valid if one of that name exists, the quota is exhausted, or the namespace is being deleted.
-            is_valid = error.is_conflict or is_quota(error) or _is_namespace_deleted(error)
+            is_valid = error.is_conflict or error.is_over_quota or _is_namespace_deleted(error)
             return None if is_valid else with_metadata_advice(f"{where}: {error}")
         except ApiError as error:
             raise CallError(f"{where} cannot be checked: {error}") from error
@@ -333,7 +331,7 @@ def _is_namespace_deleted(error: ApiRefusedError) -> bool:
 def _call_error(what: str, error: ApiError) -> CallError:
     code: str | None = None
     if isinstance(error, ApiRefusedError):
-        if is_quota(error):
+        if error.is_over_quota:
             code = Reason.QUOTA_EXCEEDED
         elif error.status in (400, 403, 422) and not _is_namespace_deleted(error):
             code = Reason.POD_REFUSED

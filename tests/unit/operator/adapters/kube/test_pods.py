@@ -313,17 +313,10 @@ async def test_servers_cannot_use_a_disallowed_service_account(api):
     assert made(api) == []
 
 
-async def test_a_quota_on_limits_names_every_role_and_the_values_of_the_chart(api, job_pods):
-    for names in ("aggregator", "client", "client,proxy", "client"):
-        demands = f"limits.cpu for: {names}; limits.memory for: {names}"
-        api.fail("dry-run", refused(f'pods "p" is forbidden: failed quota: small: must specify {demands}'))
-    check = await job_pods.pods.check(job(clientGroups=TWO_GROUPS, evaluation={"modes": ["Evaluator"]}))
-    assert check.problem == (
-        "failed quota: small: must specify limits.cpu, limits.memory for the pods of spec.aggregator (container "
-        "aggregator), spec.clientGroups[0] (container client), spec.clientGroups[1] (container client, proxy), "
-        "spec.evaluation (container client); the chart sets them for fedjob's containers in "
-        "jobs.aggregator.resources and jobs.client.resources"
-    )
+async def test_a_quota_on_limits_refuses_the_job_in_the_words_of_the_api_server(api, job_pods):
+    refusal = 'pods "p" is forbidden: failed quota: small: must specify limits.cpu for: aggregator'
+    api.fail("dry-run", refused(refusal))
+    assert (await job_pods.pods.check(job())).problem == f"spec.aggregator: {refusal}"
 
 
 async def test_a_refusal_blames_no_template_that_the_manifest_lacks(api, job_pods):
