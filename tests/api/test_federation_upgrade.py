@@ -36,7 +36,7 @@ def test_a_crd_that_drops_the_field_is_detected(api_server, user):
     newer = ("federation", "x-kubernetes-validations")
     older = json.loads(json.dumps(crd), object_hook=lambda node: {k: v for k, v in node.items() if k not in newer})
     assert api_server.kubectl("apply", "-f", "-", stdin=json.dumps(older)).returncode == 0
-    check_is_outdated(user, "drops external.federation")
+    check_is_outdated(user, "would drop spec.clientGroups[].external.federation")
 
 
 def test_jobs_run_without_the_crd_and_hubs_start_once_it_is_there(cluster, operators, namespace, user):

@@ -7,7 +7,6 @@ cluster: jobs are only created as dry runs.
 import json
 from collections.abc import Callable
 from contextlib import suppress
-from copy import deepcopy
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
@@ -369,9 +368,8 @@ def _gpus(cluster: Cluster) -> Finding:
 
 
 def _federations(cluster: Cluster) -> Finding:
-    """Check both CRDs, the hubs of the namespace, and that its unfinished jobs have their Federations."""
+    """Check the CRD, the hubs of the namespace, and that its unfinished jobs have their Federations."""
     finding = partial(Finding, check="federations")
-    upgrade = "Upgrade the chart with its CRDs, or run: kubectl apply --server-side --force-conflicts -f crds/"
     try:
         federations = {
             item.metadata.name: item for item in map(parse_federation, cluster.items(cluster.path(FEDERATIONS)))
@@ -379,12 +377,7 @@ def _federations(cluster: Cluster) -> Finding:
     except FedjobError as error:
         if error.reason != "NotInstalled":
             raise
-        return finding(found=f"there is no {FEDERATION_RESOURCE}", remedy=upgrade)
-    job: Document = deepcopy(SMALL_JOB)
-    job["spec"]["clientGroups"] = [{"name": "sites", "external": {"federation": "doctor"}}]
-    accepted = cluster.request("POST", cluster.path(JOBS), job, dryRun="All", fieldValidation="Ignore")
-    if not named_federations(accepted):
-        return finding(found=f"the CRD {RESOURCE} drops external.federation", remedy=upgrade)
+        return finding(found=f"there is no {FEDERATION_RESOURCE}", remedy=f"To use federations, {UPDATE_CRDS}")
     problems = [f"{name}: {item.problem}" for name, item in federations.items() if item.problem]
     problems += [
         f"job {item['metadata']['name']} waits for Federation {name}, which does not exist"
