@@ -106,29 +106,23 @@ class KubeClient:
         self, kind: Kind, namespace: str | None, *, labels: str = "", fields: str = "", limit: int | None = None
     ) -> list[Document]:
         """Return the current objects of a namespace, or of all namespaces, that match the selectors, up to a limit."""
-        objects: list[Document] = []
-        continue_token = ""
-        while True:
-            query = {
-                "limit": str(limit or PAGE),
-                "labelSelector": labels,
-                "fieldSelector": fields,
-                "continue": continue_token,
-            }
-            answer = await self._request("list", kind, namespace, query=query)
-            objects += entries(answer.get("items"))
-            continue_token = text(meta(answer).get("continue"))
-            if not continue_token or limit is not None:
-                return objects
+        query = {"limit": str(limit or PAGE), "labelSelector": labels, "fieldSelector": fields}
+        if limit is not None:
+            return entries((await self._request("list", kind, namespace, query=query)).get("items"))
+        return [item async for item in self._items(kind, namespace, query, _WHOLE)]
 
-    async def list_metadata(
+    def list_metadata(
         self, kind: Kind, namespace: str | None, *, labels: str = "", page: int
     ) -> AsyncIterator[Document]:
         """Yield objects as `list` returns them, but only with their metadata, and with one page in memory at a time."""
+        return self._items(kind, namespace, {"limit": str(page), "labelSelector": labels}, _METADATA)
+
+    async def _items(
+        self, kind: Kind, namespace: str | None, query: dict[str, str], form: _Form
+    ) -> AsyncIterator[Document]:
         flow = self._flows.setdefault(("list", kind, namespace), asyncio.Semaphore(FLOW_LIMIT))
-        query = {"limit": str(page), "labelSelector": labels}
         while True:
-            answer = await self._retried(flow, "list", kind.path(namespace), query, body=None, form=_METADATA)
+            answer = await self._retried(flow, "list", kind.path(namespace), query, body=None, form=form)
             for item in entries(answer.get("items")):
                 yield item
             query["continue"] = text(meta(answer).get("continue"))
