@@ -5,6 +5,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from fedjob._engine.preloading import trainer_libraries
 from fedjob._local.folder import RunFolder
 from fedjob._local.logs import MAX_WARNINGS, logged_warnings
 from fedjob._manifest.flower import FLOWER_TRAINER
@@ -12,7 +13,6 @@ from fedjob._results.description import results_line
 from fedjob._results.models import manifest_folder
 from fedjob._results.report import read_report
 from fedjob._results.workload import export_of
-from fedjob_operator._adapters.local import trainer_libraries
 from fedjob_operator._adapters.run_folder import leader_folder
 from fedjob_operator._api.resolve import traits, yields_model
 from fedjob_operator._api.spec import FederatedJobSpec

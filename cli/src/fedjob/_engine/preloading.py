@@ -5,19 +5,41 @@ costs its seconds and its memory only once, however many clients the job has.
 """
 
 import os
+import re
+from contextlib import suppress
+from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
-from fedjob_operator._adapters.local import trainer_libraries
 from fedjob_operator._api.resolve import algorithm_name
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._api.workload import rules_of
 from fedjob_operator._core.state.clients import needs_evaluator
+from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._registry.workloads import modules_of_job
 from fedjob_protocol._runtime.forkserver import ForkServer
 
 GPU_DEVICES: Final = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """The device files of NVIDIA's driver, of WSL, and of ROCm."""
+MAX_TRAINER_FILES: Final = 100
+TRAINER_LIBRARY: Final = re.compile(r"^\s*(?:import|from)\s+(?:fedjob_client\.)?(torch|sklearn)\b", re.MULTILINE)
+"""Import of a large library in a trainer; it is imported once for all clients."""
+
+
+def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
+    """Return the large libraries that the trainers beside the manifest import into their clients' processes."""
+    references = {
+        str(job.spec.model.parameters.get("clientapp", "")),
+        *(group.trainer or "" for group in job.spec.client_groups if not is_script(group.trainer)),
+    }
+    libraries = set[str]()
+    packages = {re.split("[.:]", reference)[0] for reference in references} - {""}  # of package.module:Class
+    for package in packages:
+        files = chain([folder / f"{package}.py"], (folder / package).rglob("*.py"))
+        for file in islice(files, MAX_TRAINER_FILES):
+            with suppress(OSError, UnicodeDecodeError):
+                libraries |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
+    return sorted(libraries)
 
 
 def libraries_of(job: FederatedJob, import_path: str) -> list[str]:
@@ -37,9 +59,7 @@ def preload(forks: ForkServer, job: FederatedJob, import_path: str) -> None:
     if not has_local_clients and not needs_evaluator(job):
         forks.load(modules_of_job((), algorithm_name(job.spec)))  # for the aggregator, also of later jobs
         return
-    if modules := rules_of(job.spec).preloaded_modules:  # those of the job's workload, which aggregators need too
-        forks.load(modules)
-        return
+    forks.load(rules_of(job.spec).preloaded_modules)  # those of the job's workload, which aggregators need too
     forks.load_later(shared_libraries(job, import_path), after_starts=job.spec.aggregator.replicas)
 
 

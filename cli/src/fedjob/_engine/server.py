@@ -33,6 +33,7 @@ from fedjob._engine.listening import (
 )
 from fedjob._engine.loop import execute
 from fedjob._engine.owner_token import owner_token
+from fedjob._engine.preloading import preload
 from fedjob._engine.preparation import created, note_lost_certificate, with_certificate
 from fedjob._engine.security import TLS_CERT_VARIABLE
 from fedjob._engine.sessions import (
@@ -373,6 +374,7 @@ def open_server(options: ServerOptions, forks: ForkServer) -> Iterator[SessionSe
         token, token_source = owner_token(folder.path, tokens) or ("", "")
         needed_clients = 0 if options.places else min_clients(template.spec)
         places = num_clients(template.spec)  # the least number of client indices in a session
+        preload(forks, template, str(home))  # for the evaluators of all sessions
         settings = LocalSettings(
             folder=folder.path.resolve(),
             trainer_path=str(home),

@@ -18,7 +18,7 @@ from fedjob._engine.execution import announce, caution, run_job, start_job, supe
 from fedjob._engine.listening import open_listening
 from fedjob._engine.packing import packed, packed_like
 from fedjob._engine.plan import Plan
-from fedjob._engine.preloading import preload
+from fedjob._engine.preloading import preload, trainer_libraries
 from fedjob._engine.preparation import check_resumed, created, resumed, with_begun_values
 from fedjob._engine.runner import Runner
 from fedjob._engine.working_folders import working_folders
@@ -36,7 +36,7 @@ from fedjob._manifest.reading import check_document
 from fedjob._observer import inform, observer, warn
 from fedjob._results.progress import rounded
 from fedjob._results.tracking import check_trackers
-from fedjob_operator._adapters.local import LocalSettings, trainer_libraries
+from fedjob_operator._adapters.local import LocalSettings
 from fedjob_operator._api.problems import Problem
 from fedjob_operator._api.resolve import num_clients
 from fedjob_operator._api.types import Phase

@@ -10,7 +10,6 @@ import asyncio
 import json
 import logging
 import os
-import re
 import secrets
 import socket
 import subprocess
@@ -19,7 +18,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from itertools import chain, islice
 from pathlib import Path
 
 from pydantic import ValidationError
@@ -46,7 +44,6 @@ from fedjob_protocol._messages.registration import (
     registration_variable,
 )
 from fedjob_protocol._privacy.credentials import credential, pod_environment, pod_holder
-from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._runtime.environment import FIXED_HASH_SEED
 from fedjob_protocol._runtime.forkserver import Forked, ForkServer, Invocation
 from fedjob_protocol._runtime.gpu_pool import GpuPool, gpus_needed, showing_only
@@ -70,9 +67,6 @@ log = logging.getLogger(__name__)
 ACCESS_FILE = "aggregator.json"
 """Name of the file with the aggregator's URL and token in the folder of run-time files."""
 STOP_SECONDS = 3.0
-MAX_TRAINER_FILES = 100
-TRAINER_LIBRARY = re.compile(r"^\s*(?:import|from)\s+(?:fedjob_client\.)?(torch|sklearn)\b", re.MULTILINE)
-"""Import of a large library in a trainer; it is imported once for all clients."""
 
 
 class JobFile:
@@ -218,7 +212,6 @@ class LocalPods:
         self._clock = clock
         self._children: dict[ProcessKey, _Child] = {}
         self._gpus = GpuPool(settings.environment)
-        self._has_preloaded = False
         self.on_event: Callable[[], None] = lambda: None
         """Called whenever a process becomes ready or ends."""
 
@@ -319,10 +312,6 @@ class LocalPods:
                 environment=environment,
                 folder=settings.trainer_path,
             )
-            if action.role in (PodRole.CLIENT, PodRole.EVALUATOR) and not self._has_preloaded:
-                for folder in (settings.code_path or settings.trainer_path).split(os.pathsep):
-                    settings.forks.load(trainer_libraries(job, Path(folder)))  # the aggregator needs none
-                self._has_preloaded = True
             return await settings.forks.start(invocation, errors, listening)
 
     def _command(self, job: FederatedJob, action: CreatePod) -> tuple[str, list[str], dict[str, str]]:
@@ -472,22 +461,6 @@ def _initial_model_file(job: FederatedJob) -> str | None:
         return job.status.origin.path
     init_from = job.spec.model.init_from
     return init_from.file if init_from else None
-
-
-def trainer_libraries(job: FederatedJob, folder: Path) -> list[str]:
-    """Return the large libraries that the trainers beside the manifest import into their clients' processes."""
-    references = {
-        str(job.spec.model.parameters.get("clientapp", "")),
-        *(group.trainer or "" for group in job.spec.client_groups if not is_script(group.trainer)),
-    }
-    libraries = set[str]()
-    packages = {re.split("[.:]", reference)[0] for reference in references} - {""}  # of package.module:Class
-    for package in packages:
-        files = chain([folder / f"{package}.py"], (folder / package).rglob("*.py"))
-        for file in islice(files, MAX_TRAINER_FILES):
-            with suppress(OSError, UnicodeDecodeError):
-                libraries |= {*TRAINER_LIBRARY.findall(file.read_text(encoding="utf-8"))}
-    return sorted(libraries)
 
 
 async def _stop(process: Process) -> None:
