@@ -19,7 +19,7 @@ import logging
 import random
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -80,15 +80,13 @@ JOBS_CHUNK: Final = 5
 WATCH_STEADY_SECONDS: Final = 30.0
 """Running time after which restarted watches count as working."""
 STOP_SECONDS: Final = 2.5
-LogIn = Callable[[], Awaitable[Login]]
 
 
 @dataclass(eq=False)
 class Watches:
     """Watches jobs and pods until stopped, and reports events in the event loop in which it was created."""
 
-    log_in: LogIn
-    """Logs in to the API server; awaited in the watches' own event loop, and again when credentials expire."""
+    login: Login
     supervisor: "Supervisor | Federations"
     """Processes the events of jobs and pods."""
     namespaces: Collection[str] = ()
@@ -103,7 +101,7 @@ class Watches:
     def __post_init__(self) -> None:
         self._federation_watches: Watches | None = None
         if self.federations:
-            self._federation_watches = _FederationWatches(self.log_in, self.federations, self.namespaces)
+            self._federation_watches = _FederationWatches(self.login, self.federations, self.namespaces)
         self._call_in_main_loop = asyncio.get_running_loop().call_soon_threadsafe
         self._thread = threading.Thread(target=self._run, name="watches", daemon=True)
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -191,7 +189,7 @@ class Watches:
 
     async def _wait_until_served(self) -> None:
         """Wait until the API server knows the resource: kopf looks for it only once."""
-        client = KubeClient(await self.log_in())
+        client = KubeClient(self.login)
         try:
             while not self._is_stopped.is_set():
                 try:
@@ -213,8 +211,8 @@ class Watches:
 
         @kopf.on.login(id="login", registry=registry)
         async def begin(**_: Any) -> kopf.AiohttpSession:
-            login = await self.log_in()
-            return kopf.AiohttpSession(server=login.server, aiohttp_session=open_session(login, cut_documents))
+            session = open_session(self.login, cut_documents)
+            return kopf.AiohttpSession(server=self.login.server, aiohttp_session=session)
 
         @kopf.on.cleanup(id="end", registry=registry)
         async def end(**_: Any) -> None:
@@ -242,7 +240,7 @@ class _FederationWatches(Watches):
 
     @override
     async def _wait_until_served(self) -> None:
-        client = KubeClient(await self.log_in())
+        client = KubeClient(self.login)
         failures = 0
         namespaces: Collection[str | None] = self.namespaces or (None,)  # None is the whole cluster
         try:

@@ -21,7 +21,6 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import Annotated, Final, Literal
 
 import aiohttp
@@ -54,7 +53,7 @@ from fedjob_protocol._codes.errors import FedJobError
 from fedjob_protocol._codes.routes import METRICS_PORT
 from fedjob_protocol._http.metrics import serve_metrics
 from fedjob_protocol._kubernetes.errors import ApiError, ApiRefusedError
-from fedjob_protocol._kubernetes.login import Login
+from fedjob_protocol._kubernetes.login import SERVICE_ACCOUNT, Login, pod_namespace
 from fedjob_protocol._kubernetes.session import open_session
 from fedjob_protocol._privacy.certificates import Authority
 from fedjob_protocol._privacy.tls import PodTls
@@ -89,14 +88,6 @@ def job_settings(_type: type, tokens: Sequence[Token]) -> JobSettings:
 AS_JSON: Final = Parameter(converter=job_settings, accepts_keys=False, show_default=False)
 
 
-def own_namespace(file: Path = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")) -> str:
-    """Return the namespace of the pod that this runs in, or ``default`` outside of one."""
-    try:
-        return file.read_text(encoding="utf-8").strip() or "default"
-    except OSError:
-        return "default"
-
-
 def own_identity() -> str:
     """Return a unique name for this process."""
     return f"{socket.gethostname()}_{os.getpid()}_{secrets.token_hex(4)}"
@@ -112,7 +103,9 @@ class OperatorSettings(CommandSettings):
     """Settings for all jobs as JSON: the chart's value jobs."""
     namespaces: CommaSeparated = ()
     """Comma-separated namespaces to watch for jobs. [default: all]"""
-    namespace: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_namespace)
+    namespace: Annotated[str, Parameter(show_default=False)] = field(
+        default_factory=lambda: pod_namespace(SERVICE_ACCOUNT, environment={})
+    )
     """Namespace of the operator, with its Lease and key. [default: that of the pod, or default]"""
     identity: Annotated[str, Parameter(show_default=False)] = field(default_factory=own_identity)
     """Unique name of this operator in the Lease, such as that of its pod. [default: host name and a random part]"""
@@ -172,11 +165,7 @@ async def serve(settings: OperatorSettings) -> None:
         clock=utc_now,
         monotonic=time.monotonic,
     )
-
-    async def same_login() -> Login:
-        return login  # a new login would read the kubeconfig again, which may name another cluster by then
-
-    watches = Watches(same_login, supervisor, namespaces=settings.namespaces, federations=federations)
+    watches = Watches(login, supervisor, namespaces=settings.namespaces, federations=federations)
     crds = CrdGuard(own_api)
     heart = Heart(unsettled=lease.unsettled_seconds, deaf=watches.failing_seconds, monotonic=time.monotonic)
 

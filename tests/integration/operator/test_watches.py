@@ -45,7 +45,7 @@ async def watching(tmp_path, api, **options):
     heard = Recorder()
     config = kubeconfig(tmp_path, api.url)
     supervisor = SimpleNamespace(on_event=heard.job, on_pod=heard.pod, listed_again=heard.listed)
-    watches = Watches(lambda: log_in(config, None), supervisor, **options)
+    watches = Watches(await log_in(config, None), supervisor, **options)
     watches.start()
     try:
         yield heard, watches

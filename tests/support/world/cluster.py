@@ -308,7 +308,7 @@ class SimulatedCluster:
             self.health = SimpleNamespace(server_port=0, server_name="", close=lambda: None, alive=alive, ready=ready)
             return self.health
 
-        def watches(_log_in: Any, supervisor: Supervisor, **_: Any) -> _Watches:
+        def watches(_login: Any, supervisor: Supervisor, **_: Any) -> _Watches:
             self.watches = _Watches(self, supervisor)
             return self.watches
 

@@ -210,7 +210,7 @@ async def test_the_operators_watches_stay_in_its_context(scene, monkeypatch):
     with pytest.raises(InterruptedError):
         await service.serve(service.OperatorSettings())
     scene.config("clinic")
-    assert (await watches.call_args.args[0]()).server == server
+    assert watches.call_args.args[0].server == server
 
 
 async def test_the_operator_refuses_a_socks_proxy_without_naming_its_password(scene):

@@ -3,7 +3,7 @@
 import pytest
 
 from fedjob_operator import __main__ as command
-from fedjob_operator._service import own_namespace
+from fedjob_operator._service import OperatorSettings
 from fedjob_protocol._kubernetes.errors import LoginError
 
 
@@ -76,8 +76,8 @@ def test_a_missing_requirement_gives_a_one_line_error(monkeypatch, start, error)
         start()
 
 
-def test_the_namespace_defaults_to_the_pods_namespace(tmp_path):
-    file = tmp_path / "namespace"
-    assert own_namespace(file) == "default"
-    file.write_text("ops\n")
-    assert own_namespace(file) == "ops"
+def test_the_namespace_defaults_to_the_pods_namespace(tmp_path, monkeypatch):
+    monkeypatch.setattr("fedjob_operator._service.SERVICE_ACCOUNT", tmp_path)
+    assert OperatorSettings().namespace == "default"
+    (tmp_path / "namespace").write_text("ops\n")
+    assert OperatorSettings().namespace == "ops"
