@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator._uploads.reception import DeltaCheck, InitialCheck, Verifier
+from fedjob_aggregator._uploads.verification import DeltaCheck, InitialCheck, Verifier
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.accumulator import NumpyKernels
 from fedjob_protocol._numerics.tensors import TensorSchema, decode, encode, xxh3_of

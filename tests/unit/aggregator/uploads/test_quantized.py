@@ -8,7 +8,7 @@ import safetensors.numpy
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator._uploads.reception import DeltaCheck, Verifier
+from fedjob_aggregator._uploads.verification import DeltaCheck, Verifier
 from fedjob_client._differential.clients import clipped
 from fedjob_client._secure.updates import UpdateSum
 from fedjob_client._tasks.delivery.partial_sum import PartialSum

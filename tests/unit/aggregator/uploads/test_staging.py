@@ -19,13 +19,12 @@ from fedjob_aggregator._storage.staging import DISK_BLOCK_BYTES, MEMORY_BLOCK_BY
 from fedjob_aggregator._uploads.reception import (
     BLOCKS_PER_TURN,
     Incoming,
-    InitialCheck,
     Reception,
     RequestBody,
     UploadHeaders,
     UploadReceiver,
-    Verifier,
 )
+from fedjob_aggregator._uploads.verification import InitialCheck, Verifier
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.clipping import sum_of_squares
 from fedjob_protocol._numerics.tensors import encode, read_header

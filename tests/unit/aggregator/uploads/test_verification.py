@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedjob_aggregator._uploads.reception import DeltaCheck, InitialCheck, Verifier, max_header_bytes
+from fedjob_aggregator._uploads.verification import DeltaCheck, InitialCheck, Verifier, max_header_bytes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.accumulator import NumpyKernels
 from fedjob_protocol._numerics.tensors import TensorSchema, encode, read_header, xxh3_of
@@ -107,7 +107,7 @@ def test_a_few_values_may_be_too_large_for_the_sums_and_too_many_of_them_are_ref
     check = delta_check(8.0)
     verify(encode(update()), check)
     assert check.limit == 8.0
-    monkeypatch.setattr("fedjob_aggregator._uploads.reception.MAX_LARGE", 0)
+    monkeypatch.setattr("fedjob_aggregator._uploads.verification.MAX_LARGE", 0)
     seen = refusal(encode(update()), delta_check(8.0))
     assert seen.code is ErrorCode.VALUE_OUT_OF_RANGE
     assert "1 values are larger than 8: use a smaller learning rate, or scale the features" in seen.detail

@@ -23,13 +23,14 @@ from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.body import Body, LazyBody
 from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS, Connection
 from fedjob_client._tasks.transfer.download import Download
-from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm, halved
+from fedjob_client._tasks.transfer.model_cache import ModelCache
+from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
 from fedjob_client._tasks.transfer.responses import TransferError, read_bounded
 from fedjob_client._tasks.transfer.session import open_session
 from fedjob_client._training.encoding import EncodedUpdate, encoded_bytes, evenly_spaced
-from fedjob_client._training.model_files import LoadedModel, decoded
+from fedjob_client._training.model_files import LoadedModel
 from fedjob_protocol._codes import routes
-from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.partial_sums import SUM_MEDIA_TYPE, SumReceipt
@@ -38,9 +39,8 @@ from fedjob_protocol._messages.query_api import ANSWER_MEDIA_TYPE, HOLD_SECONDS,
 from fedjob_protocol._numerics.tensors import xxh3_of
 from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol._steps.api import StepTask
-from fedjob_protocol._steps.checkpoint import SHARED_KEY
 from fedjob_protocol._steps.query_format import MAX_QUERY_BYTES
-from fedjob_protocol.aggregator_api import STATE_KEY, FailureReport, TrainingReport
+from fedjob_protocol.aggregator_api import FailureReport, TrainingReport
 
 __all__ = ["Transfer", "TransferError", "open_session", "training_header"]
 
@@ -72,62 +72,26 @@ class Transfer(Connection):
         super().__init__(session, roots)
         self._recorder = recorder or MetricsRecorder()
         self.job_uid = job_uid
-        self.model: LoadedModel | None = None
-        """The last model."""
-        self._initial: LoadedModel | None = None
-        """The model of round 0, once a step has needed it."""
+        self._models = ModelCache(self._download, lambda: self.job_uid)
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
         self._broken_download: Download | None = None
         """A member's last download, if it broke off."""
 
+    @property
+    def model(self) -> LoadedModel | None:
+        """The last model."""
+        return self._models.last
+
+    @model.setter
+    def model(self, model: LoadedModel | None) -> None:
+        self._models.last = model
+
     async def load(
         self, source: ModelOrigin, *, seconds: float, with_state: bool = False, form: ModelForm = CHECKPOINT
     ) -> LoadedModel:
-        """Return a model, fetched unless it is the last one; ``with_state`` adds the arrays of the algorithm.
-
-        Raises:
-            TransferError: It cannot be fetched or decoded.
-        """
-        model = self.model
-        job_uid = self.job_uid
-        clock = asyncio.get_running_loop().time
-        deadline = clock() + seconds
-        if form.initial is None:
-            self._initial = None
-        elif self._initial is None or self._initial.digest != form.initial.digest:
-            self._initial = await self._decoded(form.initial, seconds)
-        initial = self._initial
-        if initial and initial.digest == source.digest:  # round 1 needs no second download
-            model = initial
-        if model is None or model.digest != source.digest or not form.fits(model):
-            if not form.keeps_last:
-                model = self.model = None
-            model = await self._decoded(source, deadline - clock(), form)
-        if form.can_halve(model):
-            model = await asyncio.to_thread(halved, model, form.halves)
-        lacks_state = SHARED_KEY in model.metadata and model.arrays is None  # it has one, which is not fetched yet
-        if with_state and lacks_state:
-            state_fields = {"model_url": f"{source.model_url}/state", "digest": model.metadata.get(STATE_KEY, "")}
-            state = await self._decoded(source.model_copy(update=state_fields), deadline - clock())
-            model = replace(model, arrays=state.params)
-        if self.job_uid == job_uid:  # otherwise the client has begun another job
-            self.model = model
-        return replace(model, initial=initial.params) if initial else model
-
-    async def _decoded(self, source: ModelOrigin, seconds: float, form: ModelForm = CHECKPOINT) -> LoadedModel:
-        download = await self._download(source, seconds, form)
-        is_checkpoint = source.digest is not None
-        try:
-            model = decoded(
-                download.data, download.digest, source.round, is_checkpoint=is_checkpoint, halves=bool(form.halves)
-            )
-        except Refusal as refusal:
-            message = f"{source.model_url}: {refusal.detail}"
-            raise TransferError(message, retryable=False, code=refusal.code) from refusal
-        if not form.fits(model):
-            raise TransferError(f"{source.model_url} has other tensors in 16 bits than were asked for", retryable=False)
-        return replace(model, halves_key=download.halves_key)
+        """Return a model, fetched unless it is the last one; ``with_state`` adds the arrays of the algorithm."""
+        return await self._models.load(source, seconds=seconds, with_state=with_state, form=form)
 
     async def load_with_retries(
         self,
