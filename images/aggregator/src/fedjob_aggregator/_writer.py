@@ -36,20 +36,23 @@ from fedjob_aggregator._rounds.views import make_record
 from fedjob_aggregator._storage.checkpoints import CheckpointStore, inheritable
 from fedjob_aggregator._storage.provenance_history import ProvenanceHistory
 from fedjob_aggregator._storage.state_history import StateHistory
+from fedjob_aggregator._storage.steps import keep_step
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, shortened
 from fedjob_protocol._codes.routes import __version__
 from fedjob_protocol._numerics.grid import GRID_KEY
 from fedjob_protocol._numerics.halves import Halves, halves_among
+from fedjob_protocol._numerics.rounded_step import StepHeader, halves_as_letters
 from fedjob_protocol._numerics.tensor_description import ModelDescription, description_of, never_rounded
 from fedjob_protocol._numerics.tensors import TensorSchema
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.workloads import part_of_tables
 from fedjob_protocol._statistics.workload import WorkloadStatistics
 from fedjob_protocol._steps.averaging import Averaging, as_algorithm
+from fedjob_protocol._steps.holding_back import RoundedStep
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._steps.shared_grids import first_grids
 from fedjob_protocol._steps.step import NextCheckpoint, RoundStep
-from fedjob_protocol.aggregator_api import CheckpointInfo, RoundRecord, RoundSpec, TrainingReport
+from fedjob_protocol.aggregator_api import CheckpointInfo, ModelReference, RoundRecord, RoundSpec, TrainingReport
 from fedjob_protocol.algorithms import Algorithm, AlgorithmError, Query
 from fedjob_protocol.strategies.strategy import Strategy
 
@@ -369,6 +372,23 @@ class Writer:
 
         watch = checksummer.feed if checksummer else None
         base = attempt.spec.base
-        return self._store.commit(
+        committed = self._store.commit(
             attempt.round, tensors, data, record, term=term, state=state, base=base, extra=extra, watch=watch
         )
+        if checkpoint is not None and checkpoint.step is not None and base is not None:
+            self._keep_step(checkpoint.step, base, committed)
+        return committed
+
+    def _keep_step(self, step: RoundedStep, base: ModelReference, record: RoundRecord) -> None:
+        store = self._store
+        assert store.tensors is not None
+        checksums = self.downloads.known(record.digest)
+        header = StepHeader(
+            base_round=base.round,
+            base=base.digest,
+            digest=record.digest,
+            checksum=checksums.whole if checksums else None,
+            metadata=store.metadata,
+            halves=halves_as_letters(store.tensors, self.downloads.halves),
+        )
+        keep_step(store.folder, record.round, step, header, record.model_bytes)

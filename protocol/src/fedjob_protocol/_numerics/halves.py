@@ -13,6 +13,7 @@ Both files have `HALVES_KEY` in their metadata. In an upload, a tensor in float3
 import json
 from collections.abc import Mapping
 from dataclasses import replace
+from types import MappingProxyType
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -31,6 +32,7 @@ from fedjob_protocol._numerics.tensors import (
 
 Halves: TypeAlias = Mapping[str, str]
 """The type of each half by its name: ``BF16`` or ``F16``."""
+NO_HALVES: Final[Halves] = MappingProxyType({})
 BLOCK_ELEMENTS: Final = 1 << 15
 """Elements that NumPy converts at a time, so that its temporaries stay in the cache."""
 

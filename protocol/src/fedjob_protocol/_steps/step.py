@@ -17,11 +17,13 @@ from pydantic import TypeAdapter
 from fedjob_protocol._codes.errors import FedJobError, Refusal
 from fedjob_protocol._numerics.accumulator import Sums
 from fedjob_protocol._numerics.grid import Grids, Spread
+from fedjob_protocol._numerics.halves import NO_HALVES, Halves
 from fedjob_protocol._numerics.rounded_update import SPREADS
 from fedjob_protocol._numerics.tensor_description import VARIANCES
 from fedjob_protocol._numerics.tensors import Array, TensorSchema, TensorSpec, compare_schema
 from fedjob_protocol._steps.averaging import Averaging, RobustAveraging
 from fedjob_protocol._steps.checkpoint import stored
+from fedjob_protocol._steps.holding_back import RoundedStep, without_rests
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol._steps.lazy_arrays import Tensors, narrowed
 from fedjob_protocol._steps.queries import QueryRun, checked_answer
@@ -76,15 +78,27 @@ class NextCheckpoint:
     results: tuple[Result, ...]
     spreads: Mapping[str, Spread]
     """The totals by tensor, if the round had shared grids."""
+    step: RoundedStep | None
+    """The way from the base to `model`, if that is rounded."""
 
 
 class RoundStep:
     """Calls an algorithm for one round, and checks what it returns. Raises `AlgorithmError`."""
 
     def __init__(
-        self, algorithm: Algorithm, state: State, counted: Mapping[int, int], grids: Grids | None = None
+        self,
+        algorithm: Algorithm,
+        state: State,
+        counted: Mapping[int, int],
+        grids: Grids | None = None,
+        halves: Halves = NO_HALVES,
     ) -> None:
         self.algorithm = algorithm
+        self._stored = Tensors.of(state.arrays) if grids else None
+        """The arrays of the base, with the rests that are held back."""
+        if self._stored is not None:
+            state = state.replace(arrays=without_rests(self._stored))
+        self._halves = halves
         self.state = state
         self.grids = grids
         self.counted = counted
@@ -134,10 +148,17 @@ class RoundStep:
                 arrays, metadata = stored(self.algorithm.traits, state, self.counted, totals)
             except Refusal as refusal:
                 raise AlgorithmError(f"update returned other tensors than the model has: {refusal.detail}") from None
+            model = self._rounded(model, schema, statistics=self.state.statistics)
+            arrays = self._rounded(arrays, arrays.schema, statistics=frozenset())
+            step = None
+            # Sites would download the rests with the arrays of an algorithm that runs there.
+            if grids is not None and self._stored is not None and not self.algorithm.traits.has_site_code:
+                step = RoundedStep(Tensors.of(self.state.model), model, self._stored, grids, self._halves)
             return NextCheckpoint(
                 state=state,
-                model=self._rounded(model, schema, statistics=self.state.statistics),
-                arrays=self._rounded(arrays, arrays.schema, statistics=frozenset()),
+                model=step.model() if step else model,
+                arrays=step.with_rests(arrays) if step else arrays,
+                step=step,
                 metadata=metadata | (grids.metadata(model) if grids else {}),
                 results=self._results(state),
                 spreads=spreads,

@@ -103,7 +103,7 @@ async def test_weights_give_the_digest_of_differences_in_half_the_bytes(tmp_path
     assert halved < 0.51 * whole
 
 
-async def test_a_party_verifies_the_whole_checkpoint_and_rounds_it_to_the_same_bits(tmp_path):
+async def test_a_client_that_needs_the_digest_rounds_the_whole_checkpoint_to_the_same_bits(tmp_path):
     async with running(tmp_path) as api:
         await start(api)
         served = await download(api, HALVED)

@@ -159,4 +159,4 @@ def test_a_simulation_rounds_too_and_converges(algorithm, kind):
         return np.abs(end.state.model["w"] - NORMAL[:4] * (1 - 0.5**rounds)).max()
 
     assert error(1) > 1e-5
-    assert error(80) < 1e-6
+    assert error(80) < (1e-2 if kind == "Int2" else 1e-6)

@@ -41,7 +41,9 @@ def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: C
         arrays, _ = tensors_in(store, state_name(base.round), int(metadata[STATE_BYTES_KEY]))
     state, last_round_by_client = restored(algorithm.traits, number, model, arrays, metadata, preparation_of(metadata))
     grids = Grids.read(metadata, model)
-    return RoundStep(algorithm, state.replace(statistics=store.statistics()), last_round_by_client, grids)
+    return RoundStep(
+        algorithm, state.replace(statistics=store.statistics()), last_round_by_client, grids, store.halves()
+    )
 
 
 def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, Mapping[str, str]]:

@@ -33,7 +33,13 @@ MAX_OPEN_REQUESTS: Final = 64
 _WORD: Final = "[A-Za-z0-9_-]{1,64}"
 _ROUTES: Final = {
     "POST": [routes.REGISTER_PATH],
-    "GET": [routes.MODEL_PATH, routes.MODEL_STATE_PATH, routes.QUERY_PATH],
+    "GET": [
+        routes.MODEL_PATH,
+        routes.MODEL_STATE_PATH,
+        routes.MODEL_STEP_PATH,
+        routes.MODEL_HALVES_PATH,
+        routes.QUERY_PATH,
+    ],
     "PUT": [
         routes.CLIENTS_PATH + r"(?:\?wait=[0-9.]{1,16})?",
         routes.ANSWER_PATH,

@@ -53,6 +53,8 @@ RIGHTS: Final = MappingProxyType(
         ("GET", routes.STATE_PATH): (),
         ("GET", routes.MODEL_PATH): (_CLIENTS, "evaluator/*", "server/*", READER, "model/{which}"),
         ("GET", routes.MODEL_STATE_PATH): (_CLIENTS,),
+        ("GET", routes.MODEL_STEP_PATH): (_CLIENTS, "evaluator/*"),
+        ("GET", routes.MODEL_HALVES_PATH): (_CLIENTS, "evaluator/*"),
         ("GET", routes.CLIENTS_PATH): (),
         ("POST", routes.CLIENTS_PATH): (),
         ("PUT", routes.CLIENTS_PATH): (_CLIENTS,),

@@ -8,6 +8,7 @@ mask. With several aggregators, the operator appoints one as leader for a term, 
 """
 
 import asyncio
+import json
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
@@ -25,6 +26,7 @@ from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
 from fedjob_aggregator._http.models import file_response, model_headers, model_response
 from fedjob_aggregator._http.server import BODY_EXTENSION
 from fedjob_aggregator._service.leadership import Service
+from fedjob_aggregator._storage.steps import step_file
 from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -148,7 +150,7 @@ def v1_routes(service: Service) -> APIRouter:
     pieces = PiecewiseUploads()
     _add_client_routes(router, service, pieces)
     _add_secure_routes(router, service, pieces)
-    for add in (_add_reading_routes, _add_operator_routes, _add_replication_routes):
+    for add in (_add_model_routes, _add_reading_routes, _add_operator_routes, _add_replication_routes):
         add(router, service)
     return router
 
@@ -231,7 +233,7 @@ def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
         return answer(await service.unmask(round_of(request), await read_message(request, Seeds)))
 
 
-def _add_reading_routes(router: APIRouter, service: Service) -> None:
+def _add_model_routes(router: APIRouter, service: Service) -> None:
     which = parameter(
         "which",
         "path",
@@ -267,6 +269,22 @@ def _add_reading_routes(router: APIRouter, service: Service) -> None:
         """Return the arrays that an algorithm has committed with a model, if it runs at the sites."""
         return _shared_state(service, request)
 
+    @router.get(routes.MODEL_STEP_PATH, **described(None, parameters=[which]))
+    async def read_model_step(request: Request) -> Response:
+        """Return the rounded step that has led to the model of a recent round."""
+        number = whole_number(request.path_params["which"], "the round", MAX_ROUND)
+        if number <= service.state.committed:
+            with suppress(FileNotFoundError):
+                return file_response(step_file(service.store.folder, number), request, {})
+        raise Refusal(ErrorCode.NOT_FOUND, f"the step of round {number} is not kept; download the model")
+
+    @router.get(routes.MODEL_HALVES_PATH, **described(None, parameters=[which]))
+    async def read_model_halves(_request: Request) -> Response:
+        """Return the type of each tensor that travels in 16 bits, by its name."""
+        return Response(json.dumps(service.downloads.halves), media_type="application/json")
+
+
+def _add_reading_routes(router: APIRouter, service: Service) -> None:
     wait = parameter("wait", "query", "Seconds to wait while the round is open or being committed, at most 60.")
     settled = parameter(
         "settled", "query", "Wait only while exactly this number of participants has reported or failed."

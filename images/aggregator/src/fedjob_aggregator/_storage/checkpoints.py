@@ -89,6 +89,8 @@ class CheckpointStore:
         self.folder = folder
         self._inherited: tuple[str, dict[str, str]] = "", {}
         """The cache of `inherited`: a checkpoint's digest, and its metadata."""
+        self.metadata: dict[str, str] = {}
+        """Those of the checkpoint that this process has committed last."""
         self._statistics: frozenset[str] | None = None
         self.possible_variances: tuple[str, ...] = ()
         """The names of the tensors that may be variances, once `statistics` has read the model's description."""
@@ -277,6 +279,7 @@ class CheckpointStore:
             committed=info, previous=committed, initial=initial, pending=record, stamp=self.manifest.term
         )
         self.tensors = tensors
+        self.metadata = metadata
         self._inherited = (digest, inheritable(metadata))
         self._prune()
         return record

@@ -83,8 +83,9 @@ class MaskedReply(Replies):
         state = replace(self._handshake.job.common(self.task).inquiry, schemas=schemas)
         try:
             agreed_values = statistic.agreed(state)  # it raises if the clients' sums cannot be added
+            views = (self.view,) if self.view else ()
             context = self._handshake.job.context(
-                self.task.purpose, self.task.round, *agreed_values, *self.task.references
+                self.task.purpose, self.task.round, *agreed_values, *self.task.references, *views
             )
         except AlgorithmError as error:
             return TrainerFailed(reason=Reason.TABLE_MISMATCH, message=str(error))

@@ -50,16 +50,21 @@ class MaskedUpload(ToAggregator):
         super().__init__(task, transfer, recorder, about)
         self._handshake = handshake
         self._job = handshake.job
-        config = self._job.common(task).config
-        self._context = self._job.context(
-            task.purpose, task.round, task.base, config, task.agreed_rule, *task.references
-        )
         self._input: Input | None = None
         self._sum: UpdateSum | None = None
         """The running sum while updates arrive. It continues `_input`, and replaces it when it is read."""
         self._session: Session | None = None
         """Set once the attempt has a roster."""
         self._is_sent = False
+
+    @property
+    def _context(self) -> str:
+        task = self.task
+        config = self._job.common(task).config
+        views = (self.view,) if self.view else ()
+        return self._job.context(
+            task.purpose, task.round, task.base, config, task.agreed_rule, *task.references, *views
+        )
 
     @property
     @override

@@ -256,7 +256,7 @@ class Runner:
         seconds = self.task.gives_up_at - now()
         match self.task.state:
             case TaskState.FETCHING:
-                self._model = await self._fetch(seconds)
+                self._take_model(await self._fetch(seconds))
                 return machine.Done()
             case TaskState.TRAINING:
                 if self._has_open_queries():
@@ -274,6 +274,14 @@ class Runner:
             return _representative(list(delivery.failures.values()))
         has_message = delivery.due_at < math.inf
         return machine.Done(has_more=bool(delivery.missing or delivery.unreported or has_message))
+
+    def _take_model(self, model: LoadedModel) -> None:
+        if model.view != self.delivery.view:
+            if self.delivery.view is not None:
+                raise TransferError("the aggregator has sent two different models under one digest", retryable=False)
+            self.delivery.view = model.view
+            self._is_directed = False  # an input that was stored for this view may serve now
+        self._model = model
 
     async def _fetch(self, seconds: float) -> LoadedModel:
         """Fetch the model. Only the operator knows the deadline of a statistic, so that download ends on silence."""

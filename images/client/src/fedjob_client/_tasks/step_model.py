@@ -20,10 +20,12 @@ def form_for(config: ClientConfig, turns: Turns, task: StepTask) -> ModelForm:
     """Return the form of a step's model."""
     if task.destination is not None and task.round == 0:  # the model is that of model.initFrom
         return CHECKPOINT
+    halves = _halves(turns.clients, task) if isinstance(turns.clients, Loaded) else {}
+    is_party = secure_aggregation(config.privacy) is not None
     return ModelForm(
-        halves=_halves(turns.clients, task) if isinstance(turns.clients, Loaded) else {},
-        # The parties of a secure sum sign the digest, so that the aggregator cannot give them different models.
-        needs_digest=secure_aggregation(config.privacy) is not None,
+        halves=halves,
+        needs_digest=is_party and not halves,  # a file in 16 bits has no digest, so a party signs its `view`
+        is_signed=is_party,
         keeps_last=turns.script is None,  # for predictions, which a script does not serve
     )
 

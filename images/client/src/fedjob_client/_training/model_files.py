@@ -14,7 +14,7 @@ from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import Halves
-from fedjob_protocol._numerics.tensors import Block, decode, half_type, sha256_of
+from fedjob_protocol._numerics.tensors import Block, DType, TensorSchema, TensorSpec, decode, half_type, sha256_of
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.aggregator_api import ROUND_KEY
 
@@ -40,6 +40,14 @@ class LoadedModel:
     """The tensors that ``params`` has in 16 bits. Only fedjob's own code may get those."""
     halves_key: str | None = None
     """Names the tensors that the aggregator would take back in 16 bits."""
+    view: str | None = None
+    """For a party whose job has halves: the SHA-256 of the model's file in 16 bits, which it signs."""
+
+
+def checkpoint_schema(model: LoadedModel) -> TensorSchema:
+    """Return the tensors of a model as its checkpoint has them."""
+    types = {name: DType.F64 if array.itemsize == 8 else DType.F32 for name, array in model.params.items()}
+    return TensorSchema.of(TensorSpec(name=name, dtype=types[name], shape=model.params[name].shape) for name in types)
 
 
 def read_model_file(path: str, digest: str | None) -> LoadedModel:

@@ -30,6 +30,8 @@ class Delivery(ABC):
         self.unsettled: dict[int, None] = {}
         """The clients for which the recipient has neither an answer nor a failure."""
         self._missing: dict[int, None] = {}
+        self.view: str | None = None
+        """`LoadedModel.view`, once the model is there. The parties of a secure sum must agree on it."""
 
     @property
     def missing(self) -> dict[int, None]:

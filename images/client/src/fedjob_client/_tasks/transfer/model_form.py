@@ -6,10 +6,10 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._remote.shared_memory import Room, room_for
-from fedjob_client._training.model_files import LoadedModel
+from fedjob_client._training.model_files import LoadedModel, checkpoint_schema
 from fedjob_protocol._messages.client_api import ModelOrigin
-from fedjob_protocol._numerics.halves import Halves, halve, key_of
-from fedjob_protocol._numerics.tensors import DType
+from fedjob_protocol._numerics.halves import BLOCK_ELEMENTS, Halves, halve, key_of
+from fedjob_protocol._numerics.tensors import HALVES_KEY, Digest, DType, header_bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,6 +20,8 @@ class ModelForm:
     """The tensors that the trainer rounds to 16 bits anyway."""
     needs_digest: bool = True
     """False if the aggregator's checksum may stand in for the SHA-256, which takes twenty times as long."""
+    is_signed: bool = False
+    """True for a party of a secure sum. It signs what it has received, so that no other party gets another model."""
     keeps_last: bool = True
     """False if nothing needs the last model during the download."""
     initial: ModelOrigin | None = None
@@ -50,3 +52,21 @@ def halved(model: LoadedModel, halves: Halves) -> LoadedModel:
             params[name] = room.copy(array)
         params[name].flags.writeable = False
     return replace(model, params=params, halves=halves)
+
+
+def view_of(model: LoadedModel, halves: Halves) -> str:
+    """Return a SHA-256 of a model with these tensors in 16 bits. It is the same whether it holds them so or not."""
+    metadata = {key: text for key, text in model.metadata.items() if key != HALVES_KEY}
+    digest = Digest()
+    digest.update(header_bytes(checkpoint_schema(model), metadata | {HALVES_KEY: key_of(halves)}))
+    for name, array in sorted(model.params.items()):
+        values = array.reshape(-1)
+        if name in model.halves or name not in halves:
+            digest.update(values.view(np.uint8).data)
+            continue
+        for begin in range(0, values.size, BLOCK_ELEMENTS):
+            block = np.asarray(values[begin : begin + BLOCK_ELEMENTS], np.float32)
+            rounded = np.empty(block.size, DType(halves[name]).numpy)
+            halve(block, rounded)
+            digest.update(rounded.view(np.uint8).data)
+    return digest.digest()
