@@ -16,12 +16,13 @@ The safetensors library is not used: it writes metadata in random order, which w
 
 import hashlib
 import json
+import re
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property, lru_cache
-from itertools import islice, pairwise
+from itertools import accumulate, groupby, islice, pairwise
 from math import prod
 from operator import attrgetter
 from pathlib import Path
@@ -45,9 +46,10 @@ MAX_NAME_CHARACTERS: Final = 1024
 MAX_TENSOR_BYTES: Final = 1 << 60
 """Larger shapes are refused whatever the file's length, so that no product can overflow elsewhere."""
 BLOCK_BYTES: Final = 1 << 20
-_MAX_CACHED_HEADER_BYTES: Final = 128 << 10
 
 METADATA_KEY: Final = "__metadata__"
+_LEADING_METADATA: Final = re.compile(rb'\{"__metadata__":\{(?:[^"{}]|"(?:[^"\\]++|\\.)*+")*+\}(?=,")')
+"""The start of a canonical header, up to the comma before its first tensor."""
 HALVES_KEY: Final = "fedjob.halves"
 """Marks a file with weights in 16 bits, see `_numerics.halves`. In an upload, its value is the digest of the base."""
 OTHER_DTYPES: Final = frozenset(
@@ -124,7 +126,11 @@ class Placement:
 
 @dataclass(frozen=True, kw_only=True)
 class TensorSchema:
-    """The tensors of a model or an update, ordered by name; see `TensorSchema.of`."""
+    """The tensors of a model or an update, ordered by name; see `TensorSchema.of`.
+
+    A *flat* index counts through all tensors in that order: if ``a`` has 6 elements, 7 is element 1 of ``b``. The
+    tables below are computed once for a job, since a model may have thousands of tensors. Do not change them.
+    """
 
     tensors: tuple[TensorSpec, ...]
 
@@ -132,6 +138,9 @@ class TensorSchema:
         names = [tensor.name for tensor in self.tensors]
         if any(first >= second for first, second in pairwise(names)):
             raise ValueError("schema: names must be unique and in order")
+
+    def __hash__(self) -> int:
+        return self.elements  # quick, and enough to tell the few schemas of a cache apart
 
     @classmethod
     def of(cls, tensors: Iterable[TensorSpec]) -> "TensorSchema":
@@ -164,9 +173,46 @@ class TensorSchema:
         return tuple(placements)
 
     @cached_property
+    def specs(self) -> Mapping[str, TensorSpec]:
+        """The tensors by name."""
+        return {spec.name: spec for spec in self.tensors}
+
+    @cached_property
+    def bounds(self) -> tuple[int, ...]:
+        """The flat index of each tensor's first element, and at last the number of elements."""
+        return tuple(accumulate((spec.elements for spec in self.tensors), initial=0))
+
+    @cached_property
+    def begins(self) -> Mapping[str, int]:
+        """The flat index of each tensor's first element, by name."""
+        return dict(zip(self.specs, self.bounds, strict=False))
+
+    @cached_property
+    def places(self) -> Mapping[str, Placement]:
+        """The `placements` by name."""
+        return {placement.spec.name: placement for placement in self.placements}
+
+    @cached_property
+    def runs(self) -> tuple[TensorSpec, ...]:
+        """Neighbours of one type as a single vector, named after the first. In the order of `placements`."""
+        runs = []
+        for dtype, neighbours in groupby(self.tensors, attrgetter("dtype")):
+            specs = list(neighbours)
+            runs.append(TensorSpec(name=specs[0].name, dtype=dtype, shape=(sum(spec.elements for spec in specs),)))
+        return tuple(sorted(runs, key=lambda run: -run.dtype.bytes))
+
+    def at(self, index: int) -> TensorSpec:
+        """Return the tensor that has the element with a flat index."""
+        return self.tensors[bisect_right(self.bounds, index) - 1]
+
+    @cached_property
     def plain_header(self) -> bytes:
         """The `header_bytes` without metadata."""
-        return header_for(self.placements, {})
+        return _header(self._entries, {})
+
+    @cached_property
+    def _entries(self) -> bytes:
+        return _entries_text(self.placements)
 
     def as_delta(self) -> "TensorSchema":
         """Return the schema of an update of this model: the same tensors, all in float32."""
@@ -226,6 +272,11 @@ class Header:
     data_begin: int
     """Offset of the data section."""
 
+    @property
+    def is_canonical(self) -> bool:
+        """True if the data are in the order of `TensorSchema.placements`, so that each of its runs is in one piece."""
+        return self.placements == self.schema.placements
+
     def parts(self, begin: int, data: memoryview) -> Iterator[tuple[Placement, int, memoryview]]:
         """Divide bytes at an offset in the data section by tensor. Each part comes with its first element's index."""
         end = begin + len(data)
@@ -266,32 +317,38 @@ def parse_header(header: Block, total_bytes: int, *, narrow: Collection[DType] =
         Refusal: ``malformed-weights``, ``wrong-dtype`` or ``too-large``.
     """
     text = bytes(header[LENGTH_BYTES:])
-    # The updates of all clients and rounds have the same header. That of a checkpoint has metadata, and differs.
-    is_worth_caching = len(text) <= _MAX_CACHED_HEADER_BYTES and METADATA_KEY.encode() not in text
-    parse = _parse_once if is_worth_caching else _parse
-    return parse(text, total_bytes, tuple(narrow), halves=halves)
+    data_bytes = total_bytes - len(header)
+    metadata: Mapping[str, str] | None = None
+    # The files of all clients and rounds differ only in their metadata. Without these, the text is in the cache.
+    if leading := _LEADING_METADATA.match(text):
+        metadata = _metadata(_load_json(leading[0] + b"}")[METADATA_KEY])
+        text = b"{" + text[leading.end() + 1 :]
+        if halves and HALVES_KEY in metadata:
+            narrow = HALF_TYPES
+    schema, placements, other_metadata = _parse(text.rstrip(b" "), data_bytes, tuple(narrow), halves=halves)
+    if metadata is not None and other_metadata is not None:
+        raise _malformed("the header has a key twice in one object")
+    return Header(
+        schema=schema, placements=placements, metadata=dict(metadata or other_metadata or {}), data_begin=len(header)
+    )
 
 
-def _parse(text: bytes, total_bytes: int, narrow: tuple[DType, ...], *, halves: bool) -> Header:
+@lru_cache(maxsize=4)
+def _parse(
+    text: bytes, data_bytes: int, narrow: tuple[DType, ...], *, halves: bool
+) -> tuple[TensorSchema, tuple[Placement, ...], Mapping[str, str] | None]:
     entries = _load_json(text)
-    data_begin = LENGTH_BYTES + len(text)
-    metadata = _metadata(entries.pop(METADATA_KEY, {}))
-    if halves and HALVES_KEY in metadata:
+    metadata = _metadata(entries.pop(METADATA_KEY)) if METADATA_KEY in entries else None
+    if halves and HALVES_KEY in (metadata or ()):
         narrow = HALF_TYPES
     if len(entries) > MAX_TENSORS:
         raise Refusal(ErrorCode.TOO_LARGE, f"the file has {len(entries)} tensors, the limit is {MAX_TENSORS}")
     placements = [_placement(name, entry, narrow) for name, entry in entries.items()]
     placements.sort(key=lambda placement: (placement.begin, placement.end))
-    _check_tiling(placements, total_bytes - data_begin)
-    return Header(
-        schema=TensorSchema.of(placement.spec for placement in placements),
-        placements=tuple(placements),
-        metadata=metadata,
-        data_begin=data_begin,
-    )
-
-
-_parse_once: Final = lru_cache(maxsize=4)(_parse)
+    _check_tiling(placements, data_bytes)
+    schema = TensorSchema.of(placement.spec for placement in placements)
+    is_canonical = tuple(placements) == schema.placements  # the same objects are then compared quickly
+    return schema, schema.placements if is_canonical else tuple(placements), metadata
 
 
 def read_header(buffer: Block, *, halves: bool = False) -> Header:
@@ -409,12 +466,23 @@ def header_bytes(schema: TensorSchema, metadata: Mapping[str, str] | None = None
     Raises:
         Refusal: ``malformed-weights``: a name is too long, not UTF-8 or ``__metadata__``.
     """
-    return header_for(schema.placements, metadata) if metadata else schema.plain_header
+    return _header(schema._entries, metadata) if metadata else schema.plain_header  # noqa: SLF001 - its cache
 
 
 def header_for(placements: Iterable[Placement], metadata: Mapping[str, str]) -> bytes:
     """Return the first bytes of a file whose data have any order; see `header_bytes`."""
-    entries: dict[str, Any] = {METADATA_KEY: dict(sorted(metadata.items()))} if metadata else {}
+    return _header(_entries_text(placements), metadata)
+
+
+def _header(entries: bytes, metadata: Mapping[str, str]) -> bytes:
+    leading = _members({METADATA_KEY: dict(sorted(metadata.items()))}) if metadata else b""
+    text = b"{%b}" % b",".join(filter(None, (leading, entries)))
+    text += b" " * (-len(text) % ALIGNMENT)
+    return len(text).to_bytes(LENGTH_BYTES, "little") + text
+
+
+def _entries_text(placements: Iterable[Placement]) -> bytes:
+    entries = {}
     for placement in placements:
         _check_name(placement.spec.name)
         entries[placement.spec.name] = {
@@ -422,9 +490,12 @@ def header_for(placements: Iterable[Placement], metadata: Mapping[str, str]) -> 
             "shape": list(placement.spec.shape),
             "data_offsets": [placement.begin, placement.end],
         }
-    text = json.dumps(entries, separators=(",", ":"), ensure_ascii=False).encode()
-    text += b" " * (-len(text) % ALIGNMENT)
-    return len(text).to_bytes(LENGTH_BYTES, "little") + text
+    return _members(entries)
+
+
+def _members(entries: Mapping[str, Any]) -> bytes:
+    """Return a JSON object without its braces."""
+    return json.dumps(entries, separators=(",", ":"), ensure_ascii=False)[1:-1].encode()
 
 
 def encode_chunks(arrays: Mapping[str, Array], metadata: Mapping[str, str] | None = None) -> Iterator[memoryview]:
@@ -451,7 +522,7 @@ def encode(arrays: Mapping[str, Array], metadata: Mapping[str, str] | None = Non
     return b"".join(encode_chunks(arrays, metadata))
 
 
-@lru_cache(maxsize=8)  # all files of one model share a schema, and so its cached properties
+@lru_cache(maxsize=16)  # all files of one model share a schema, and so its cached properties
 def _schema(tensors: tuple[tuple[str, DType, tuple[int, ...]], ...]) -> TensorSchema:
     specs = (TensorSpec(name=name, dtype=dtype, shape=shape) for name, dtype, shape in tensors)
     return TensorSchema(tensors=tuple(sorted(specs, key=lambda tensor: tensor.name)))

@@ -118,6 +118,7 @@ def test_arbitrary_bytes_are_refused_or_read_but_never_raise_anything_else(data)
         "deep lists": file_of(b'{"a":' + b"[" * 100_000),
         "very long number": file_of(b'{"a":' + b"9" * 5000 + b"}"),
         "key twice": file_of(b'{"__metadata__":{},"__metadata__":{}}'),
+        "comma after metadata": file_of(b'{"__metadata__":{},}'),
         "entry key twice": file_of(b'{"a":{"dtype":"F32","dtype":"F32","shape":[1],"data_offsets":[0,4]}}', bytes(4)),
         "tensor twice": file_of(
             b'{"a":{"dtype":"F32","shape":[0],"data_offsets":[0,0]},'
@@ -281,6 +282,8 @@ def test_known_values():
 
 def test_a_known_header_is_still_checked_against_the_length_of_each_file():
     file = encode({"w": np.zeros(3, np.float32)})
-    assert read_header(file) is read_header(bytearray(file))
+    with_metadata = encode({"w": np.zeros(3, np.float32)}, {"round": '1"},"'})
+    assert read_header(file).placements is read_header(bytearray(with_metadata)).placements
+    assert (read_header(file).metadata, read_header(with_metadata).metadata) == ({}, {"round": '1"},"'})
     with pytest.raises(Refusal, match="describes 12 bytes of data, the file has 13"):
         read_header(file + b"0")
