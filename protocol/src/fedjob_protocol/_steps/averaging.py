@@ -77,7 +77,9 @@ class Averaging(Algorithm):
             return change + model.read(tensor, begin, count)
 
         arrays = Tensors(TensorSchema.of(specs), read_next_array)
-        return state.replace(model=Tensors(model.schema, read_next_model), arrays=arrays)
+        needs_names = type(strategy).change_of is not MeanStrategy.change_of
+        next_model = Tensors(model.schema, read_next_model, apart=None if needs_names else state.statistics)
+        return state.replace(model=next_model, arrays=arrays)
 
 
 class KeptUpdates(Updates, Protocol):
@@ -141,7 +143,9 @@ class RobustAveraging(Algorithm):
                 updates.findings = findings | dict(selection.findings)
             return change + model.read(tensor, begin, count)
 
-        return state.replace(model=Tensors(model.schema, read_next_model, updates.block_elements), arrays={})
+        needs_names = type(strategy).combine_of is not RobustStrategy.combine_of
+        next_model = Tensors(model.schema, read_next_model, updates.block_elements, apart=None if needs_names else ())
+        return state.replace(model=next_model, arrays={})
 
 
 def checked(result: Any, count: int, strategy: object) -> Floats:

@@ -11,8 +11,6 @@ would drift if a late answer changed its memory. So the array `COUNTED` names th
 from collections.abc import Mapping
 from typing import Final
 
-import numpy as np
-
 from fedjob_protocol._numerics.tensors import MAX_HEADER_BYTES, MAX_TENSORS, TensorSchema, header_bytes
 from fedjob_protocol._steps.lazy_arrays import Tensors
 from fedjob_protocol._tables.preparation import Preparation
@@ -52,11 +50,10 @@ def restored(
 
 def stored(traits: Traits, state: State, counted: Mapping[int, int], totals: Totals) -> tuple[Tensors, dict[str, str]]:
     """Return the arrays and the metadata of the state after a round."""
-    arrays = state.arrays
+    arrays = Tensors.of(state.arrays)
     if traits.keeps_memory:
-        arrays = {**arrays, COUNTED: np.array(_counted_rounds(counted, totals, state.round))}
+        arrays = arrays.plus({COUNTED: _counted_rounds(counted, totals, state.round)})
     metadata = _notes_as_metadata(state.notes)
-    arrays = Tensors.of(arrays)
     if len(arrays) > MAX_TENSORS or len(header_bytes(arrays.schema, {ROUND_KEY: str(state.round)})) > MAX_HEADER_BYTES:
         raise AlgorithmError(f"update: a checkpoint cannot hold the names of {len(arrays)} arrays; stack them")
     if arrays and traits.has_site_code:

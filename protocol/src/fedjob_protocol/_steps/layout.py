@@ -11,8 +11,9 @@ A tensor's type tells how it is added, so the code that adds or masks uploads ne
 weighted and summed in 64 bits, float64 is added without a weight in 256 bits.
 """
 
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache, partial
 from operator import index
 from typing import Any, Final
 
@@ -23,7 +24,7 @@ from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.rounded_update import SPREADS, Rounding, spreads_spec
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol._numerics.tensors import Array, DType, TensorSchema, TensorSpec
-from fedjob_protocol._steps.lazy_arrays import Tensors, as_floats, flat_begins
+from fedjob_protocol._steps.lazy_arrays import Tensors, as_floats
 from fedjob_protocol.algorithms._channels import UPDATE, Channel, Each, Mean, Sum
 from fedjob_protocol.algorithms._interface import AlgorithmError
 from fedjob_protocol.algorithms._traits import Traits
@@ -42,13 +43,10 @@ class Layout:
         self.channels = channels
         self._update_schema = model.as_delta()  # the model's tensors, in float32
         self._specs = {name: self._specs_of(name) for name in channels}
-        specs = [spec for name in channels for spec in self._specs[name]]
-        specs += spreads_spec(grids)
-        self.schema = TensorSchema.of(specs)
+        parts = (*self._specs.values(), TensorSchema(tensors=tuple(spreads_spec(grids))))
+        self.schema, self.weighted, self.exact = _joined(parts)
         self.rounding = Rounding(grids=grids, answer=self.schema, has_channels=len(channels) > 1) if grids else None
         """The form of the uploads, if they are rounded to grids."""
-        self.weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
-        self.exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
         self.per_site = {self._name(name) for name, channel in channels.items() if isinstance(channel, Each)}
         self.keeps_updates = any(isinstance(channel, Each) and channel.shape is None for channel in channels.values())
         """True if the algorithm needs each site's whole update, as Krum does."""
@@ -64,7 +62,7 @@ class Layout:
         tensors = {}
         for name, channel in self.channels.items():
             parts = [values[name]] if channel.shape is not None else self._by_tensor(name, values[name])
-            for spec, part in zip(self._specs[name], parts, strict=True):
+            for spec, part in zip(self._specs[name].tensors, parts, strict=True):
                 tensors[spec.name] = _fitted(spec, part, f"contribute: the channel {name!r}")
         return tensors
 
@@ -75,7 +73,7 @@ class Layout:
             mean: Reads the weighted mean of the float32 tensors, given the index of an element and a count.
             exact: The totals of the float64 tensors, by name.
         """
-        begins = flat_begins(self.weighted)
+        begins = self.weighted.begins
 
         def read(name: str, tensor: str | None, begin: int, count: int) -> Floats:
             return mean(begins[self._name(name, tensor)] + begin, count)
@@ -84,8 +82,8 @@ class Layout:
             if not isinstance(channel, Mean):
                 return exact[self._name(name)]
             if channel.shape is None:
-                return Tensors(self._update_schema, partial(read, name))
-            (spec,) = self._specs[name]
+                return Tensors(self._update_schema, partial(read, name), apart=())
+            (spec,) = self._specs[name].tensors
             return read(name, tensor=None, begin=0, count=spec.elements).reshape(spec.shape)
 
         totals = {name: total(name, channel) for name, channel in self.channels.items()}
@@ -94,7 +92,7 @@ class Layout:
 
     def tensor_names(self, channel: str) -> list[str]:
         """Return the names of a channel's tensors in an upload."""
-        return [spec.name for spec in self._specs[channel]]
+        return list(self._specs[channel].specs)
 
     def _name(self, channel: str, tensor: str | None = None) -> str:
         """Name a tensor of the upload. A plain update has the names of the model."""
@@ -104,24 +102,37 @@ class Layout:
             return tensor
         return f"{channel}/{tensor}"
 
-    def _specs_of(self, name: str) -> list[TensorSpec]:
+    def _specs_of(self, name: str) -> TensorSchema:
         """Return the tensors of a channel: one, or without a shape one for each tensor of the model."""
         channel = self.channels[name]
         if channel.shape is None:
-            specs = self._update_schema.tensors
-            return [TensorSpec(name=self._name(name, spec.name), dtype=DType.F32, shape=spec.shape) for spec in specs]
+            return _prefixed(self._update_schema, self._name(name, ""))
         shape = tuple(map(index, np.atleast_1d(channel.shape)))  # 3 becomes (3,), and `index` refuses a float
         if min(shape, default=0) < 0:
             raise AlgorithmError(f"ask: the channel {name!r} has the shape {shape}; state each size")
         dtype = DType.F32 if isinstance(channel, Mean) else DType.F64
-        return [TensorSpec(name=name, dtype=dtype, shape=shape)]
+        return TensorSchema(tensors=(TensorSpec(name=name, dtype=dtype, shape=shape),))
 
     def _by_tensor(self, name: str, value: object) -> list[Any]:
         """Return the arrays of a channel without a shape, in the order of the model's tensors."""
-        names = [spec.name for spec in self._update_schema.tensors]
-        if not isinstance(value, Mapping) or value.keys() != set(names):
+        names = self._update_schema.specs.keys()
+        if not isinstance(value, Mapping) or value.keys() != names:
             raise AlgorithmError(f"contribute: the channel {name!r} has no shape, so give each tensor of the model")
         return [value[tensor] for tensor in names]
+
+
+@lru_cache(maxsize=4)  # once for a job, since a model may have thousands of tensors
+def _prefixed(schema: TensorSchema, prefix: str) -> TensorSchema:
+    return TensorSchema.of(replace(spec, name=prefix + spec.name) for spec in schema.tensors)
+
+
+@lru_cache(maxsize=4)
+def _joined(parts: Sequence[TensorSchema]) -> tuple[TensorSchema, TensorSchema, TensorSchema]:
+    """Return all tensors of an upload, the weighted ones, and the exact ones."""
+    specs = [spec for part in parts for spec in part.tensors]
+    weighted = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F32)
+    exact = TensorSchema.of(spec for spec in specs if spec.dtype is DType.F64)
+    return TensorSchema.of(specs), weighted, exact
 
 
 def _check(channels: object, traits: Traits) -> None:

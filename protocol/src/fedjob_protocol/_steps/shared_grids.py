@@ -37,4 +37,4 @@ def with_gains(totals: Totals, spreads: Mapping[str, Spread]) -> Totals:
         values = mean.read(name, begin, count)
         return values * gains[name] if name in gains else values
 
-    return replace(totals, values={UPDATE: Tensors(mean.schema, read)})
+    return replace(totals, values={UPDATE: Tensors(mean.schema, read, apart=gains)})

@@ -25,7 +25,7 @@ from fedjob_protocol._steps.averaging import Averaging, RobustAveraging
 from fedjob_protocol._steps.checkpoint import stored
 from fedjob_protocol._steps.holding_back import RoundedStep, without_rests
 from fedjob_protocol._steps.layout import Layout
-from fedjob_protocol._steps.lazy_arrays import Tensors, narrowed
+from fedjob_protocol._steps.lazy_arrays import Tensors, narrowed_range
 from fedjob_protocol._steps.queries import QueryRun, checked_answer
 from fedjob_protocol._steps.shared_grids import spreads_by_tensor, with_gains
 from fedjob_protocol._steps.tracebacks import is_raised_by, located
@@ -169,16 +169,15 @@ class RoundStep:
 
         ``statistics`` names the tensors that are measured and not learned, such as BatchNorm's.
         """
-        # The result has such a dict too. But if `read` used it, a reference cycle would keep the model in memory.
-        specs = {spec.name: spec for spec in schema.tensors}
+        variances = {name for name in statistics if name.endswith(VARIANCES)}
 
         def read(name: str, begin: int, count: int) -> Array:
             with wrap_errors(self.algorithm):
                 block = values.read(name, begin, count)
-            if name in statistics and name.endswith(VARIANCES):  # rounding can take a tiny variance below zero
+            if name in variances:  # rounding can take a tiny variance below zero
                 block = np.where(block < 0, 0, block)
             try:
-                return narrowed(specs[name], block)
+                return narrowed_range(schema, name, begin, block)
             except AlgorithmError as error:
                 if self.algorithm.traits.trains:
                     raise
@@ -186,7 +185,7 @@ class RoundStep:
                     f"update: {error}; store the totals, and divide in report, which takes NaN"
                 ) from None
 
-        return Tensors(schema, read, values.block_elements)
+        return Tensors(schema, read, values.block_elements, apart=variances)
 
     def _results(self, state: State) -> tuple[Result, ...]:
         """Return the checked results of the algorithm's ``report``, if they are due after this round."""

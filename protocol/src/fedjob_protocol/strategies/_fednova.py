@@ -13,7 +13,9 @@ from typing import Any, Final
 import numpy as np
 from typing_extensions import override
 
+from fedjob_protocol._numerics.tensors import Array
 from fedjob_protocol.algorithms import Algorithm, Channel, Mean, Site, State, Totals, Traits
+from fedjob_protocol.algorithms._tensors import Tensors
 from fedjob_protocol.declaration import built_in
 
 SMALLEST_SIZE: Final = 2.0**-20
@@ -41,14 +43,20 @@ class FedNova(Algorithm):
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         training = site.train()
         sizes = {name: max(size, SMALLEST_SIZE) for name, size in training.step_sizes.items()}
-        direction = {name: update / np.float64(sizes.get(name, 1)) for name, update in training.update.items()}
+        direction = {}
+        for name, update in training.update.items():
+            with np.errstate(over="ignore"):  # infinite values are refused when the update is added
+                direction[name] = np.asarray(update / np.float64(sizes.get(name, 1)), dtype=np.float32)
         return {"direction": direction, "size": [sizes.get(name, 0) for name in state.model]}
 
     @override
     def update(self, state: State, totals: Totals) -> State:
-        mean_direction = totals["direction"]
-        model = {}
-        for name, mean_size in zip(state.model, totals["size"], strict=True):
-            size = mean_size or 1  # the direction of a tensor without steps is its update
-            model[name] = state.model[name] + size * mean_direction[name]
-        return state.replace(model=model)
+        model = Tensors.of(state.model)
+        mean_direction = Tensors.of(totals["direction"])
+        mean_sizes = dict(zip(state.model, totals["size"], strict=True))
+
+        def read_next_model(name: str, begin: int, count: int) -> Array:
+            size = np.float64(mean_sizes[name] or 1)  # the direction of a tensor without steps is its update
+            return model.read(name, begin, count) + size * mean_direction.read(name, begin, count)
+
+        return state.replace(model=Tensors(model.schema, read_next_model))

@@ -9,18 +9,26 @@ Each client keeps its c_i, in the shapes of the model, and sends only the change
 - ``control/NAME``: c for each tensor of the model.
 - ``weights``: the weight of each client by index; 0 until it takes part.
 - ``total``: the estimated weight of all clients, which is the divisor in c.
+
+Arrays of the model's size are `Tensors`, so that none is in memory as a whole in float64.
 """
 
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from dataclasses import replace
+from typing import Any, ClassVar, Final
 
 import numpy as np
 from typing_extensions import override
 
+from fedjob_protocol._numerics.tensors import Array, TensorSchema
 from fedjob_protocol.algorithms import UPDATE, Algorithm, AlgorithmError, Channel, Mean, Site, State, Totals, Traits
+from fedjob_protocol.algorithms._tensors import Tensors
 from fedjob_protocol.declaration import ServerLearningRate, built_in
 from fedjob_protocol.strategies.strategy import Floats
 from fedjob_protocol.wire import Message
+
+CONTROL: Final = "control/"
+"""The prefix of c's arrays in the state."""
 
 
 class ScaffoldParameters(Message):
@@ -47,9 +55,13 @@ class Scaffold(ScaffoldParameters, Algorithm):
     @override
     def contribute(self, state: State, site: Site) -> Mapping[str, Any]:
         control = _control(state)
-        correction = {name: control[name] - site.memory.get(name, 0) for name in control}
-        training = site.train(correction=correction)
-        change = {name: np.zeros_like(update) for name, update in training.update.items()}
+
+        def read_correction(name: str, begin: int, count: int) -> Array:
+            own = np.ravel(site.memory[name])[begin : begin + count] if name in site.memory else 0
+            return control.read(name, begin, count) - own
+
+        training = site.train(correction=Tensors(control.schema, read_correction))
+        change = {name: np.zeros(update.shape, np.float32) for name, update in training.update.items()}
         for name, size in training.step_sizes.items():
             # The mean corrected gradient, -update / size, is new c_i + (c - old c_i). Less c, that is the change.
             change[name] = np.asarray(-training.update[name] / np.float64(size) - control[name], dtype=np.float32)
@@ -65,24 +77,38 @@ class Scaffold(ScaffoldParameters, Algorithm):
         total = weights.sum() * clients_per_known
         round_weight = sum(totals.weights.values())
 
-        model = {}
-        arrays = {"weights": weights, "total": total}
-        for name, control in _control(state).items():
+        model = Tensors.of(state.model)
+        control = _control(state)
+        mean_update = Tensors.of(totals[UPDATE])
+        mean_change = Tensors.of(totals["control"])
+
+        def read_next_model(name: str, begin: int, count: int) -> Array:
             is_learned = name not in state.statistics  # the means of BatchNorm, for example, are only averaged
             rate = self.server_learning_rate if is_learned else 1.0
-            model[name] = state.model[name] + rate * totals[UPDATE][name]
+            return model.read(name, begin, count) + rate * mean_update.read(name, begin, count)
+
+        def read_next_control(array: str, begin: int, count: int) -> Array:
+            name = array.removeprefix(CONTROL)
             # The weighted sum of all c_i, plus this round's changes to it, over the weight of all clients.
-            arrays[f"control/{name}"] = np.float32(
-                (previous_total * control + round_weight * totals["control"][name]) / total
-            )
-        return state.replace(model=model, arrays=arrays)
+            previous_sum = previous_total * control.read(name, begin, count)
+            next_control: Floats = (previous_sum + round_weight * mean_change.read(name, begin, count)) / total
+            return next_control.astype(np.float32)
+
+        schema = TensorSchema.of(replace(spec, name=CONTROL + spec.name) for spec in control.schema.tensors)
+        arrays = Tensors(schema, read_next_control, apart=()).plus({"weights": weights, "total": total})
+        return state.replace(model=Tensors(model.schema, read_next_model, apart=state.statistics), arrays=arrays)
 
 
-def _control(state: State) -> dict[str, Floats]:
-    """Return c by tensor name. It is zero before the first round."""
-    if not state.arrays:
-        return {name: np.zeros_like(tensor) for name, tensor in state.model.items()}
-    return {name: state.arrays[f"control/{name}"] for name in state.model}
+def _control(state: State) -> Tensors:
+    """Return c by tensor name, read as float64. It is zero before the first round."""
+    arrays = Tensors.of(state.arrays)
+
+    def read(name: str, begin: int, count: int) -> Floats:
+        if not arrays:
+            return np.zeros(count)
+        return arrays.read(CONTROL + name, begin, count).astype(np.float64)
+
+    return Tensors(Tensors.of(state.model).schema.as_delta(), read, apart=())
 
 
 def _weights(state: State, totals: Totals) -> Floats:

@@ -24,7 +24,7 @@ from fedjob_protocol.aggregator_api import STATE_BYTES_KEY, CheckpointInfo, chec
 from fedjob_protocol.algorithms import Algorithm
 
 WHOLE_FILE_BYTES: Final = 256 << 10
-"""A file up to this size is read at once, instead of being opened for each tensor."""
+"""A file up to this size is read at once, instead of being opened for each block."""
 
 
 def step_from(store: CheckpointStore, algorithm: Algorithm, number: int, base: CheckpointInfo) -> RoundStep:
@@ -51,7 +51,8 @@ def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, M
     with store.open(name) as file:
         header = file_header(file, size)
         content = next(read_blocks(file, 0, size, size)) if size <= WHOLE_FILE_BYTES else None
-    placements = {placement.spec.name: placement for placement in header.placements}
+    assert header.is_canonical  # the store has written it
+    placements = header.schema.places
 
     def read(tensor: str, begin: int, count: int) -> Array:
         dtype = placements[tensor].spec.dtype
@@ -63,14 +64,13 @@ def tensors_in(store: CheckpointStore, name: str, size: int) -> tuple[Tensors, M
             (block,) = read_blocks(file, first, first + length, length)
         return np.frombuffer(block, dtype=dtype.numpy)
 
-    return Tensors(header.schema, read), header.metadata
+    return Tensors(header.schema, read, apart=()), header.metadata
 
 
 def data_of(tensors: Tensors) -> Iterator[memoryview]:
     """Yield the data of tensors that have their final type, in the order of `TensorSchema.placements`."""
-    for placement in tensors.schema.placements:
-        for block in tensors.blocks(placement.spec.name):
-            yield block.view(np.uint8).data
+    for block in tensors.all_blocks():
+        yield block.view(np.uint8).data
 
 
 def files_of(checkpoint: NextCheckpoint) -> tuple[Iterator[memoryview], NewState | None]:

@@ -21,7 +21,7 @@ def is_zero_total(totals: Totals) -> bool:
     means = [total for total in totals.values.values() if isinstance(total, Tensors)]
     if not means:
         return False
-    blocks = (block for mean in means for name in mean for block in mean.blocks(name))
+    blocks = (block for mean in means for block in mean.all_blocks())
     return not any(block.any() for block in blocks)
 
 
