@@ -17,7 +17,7 @@ WARNINGS: Final = {
             "client's log then names."
         ),
         "UpdatesCut": (
-            "With [`updateType`](../operate/sizing.md), the updates of a tensor were several times as large as in the "
+            "With [`updateType`](../operate/sizing.md#two-to-eight-bits), the updates of a tensor were several times as large as in the "
             "round before, and its grid cut them off. Their mean is scaled up for that, but has lost detail."
         ),
         "UpdatesNotSmaller": (

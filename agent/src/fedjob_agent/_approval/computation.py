@@ -136,6 +136,8 @@ def _training(analysis: JobScope) -> Iterator[str]:
     }
     if in_use := {name: value for name, value in further.items() if value}:
         yield f"Further settings of the training: {literal(in_use)}"
+    if training.update_type and training.update_type.integer_bits:
+        yield "Updates are rounded. Each may include four means for each tensor, which tell the size of its changes."
     if training.vectorize:
         yield "The training is vectorized, which changes only its rounding. It uses no rows of other sites."
 

@@ -454,7 +454,9 @@ _TRAINING: Final = OutputGroup[JobAtSite](
                 "A script's "
                 "client thus tells whether it has computed a constant tensor, such as the weights of classes, with "
                 "other values than the initial model has. Without secure aggregation it names up to three such "
-                "tensors. It sends neither their values nor a hash."
+                "tensors. It sends neither their values nor a hash. With an [integer "
+                "`updateType`](../operate/sizing.md#two-to-eight-bits), the update has four means for each tensor, "
+                "of its squares, its fourth powers and what the grid has cut off. They are masked like the update."
             ),
             limits="`report.metrics`, `allowSmallGroups`",
             lines=_update,

@@ -5,7 +5,7 @@ computed when it is read. Reading the rest first, as a commit does, asks the str
 """
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 
@@ -98,7 +98,7 @@ class RoundedStep:
             if REST_PREFIX + name in self._stored:
                 change += self._stored.read(REST_PREFIX + name, begin, base.size)
             spec = self._target.specs[name]
-            self._blocks[name][begin] = rounded_block(narrowed(spec, change), self._grids.bits)
+            self._blocks[name][begin] = rounded_block(cast("Values", narrowed(spec, change)), self._grids.bits)
             change -= self._stepped(name, begin, base) - base
         return narrowed(spec, change)
 

@@ -96,5 +96,13 @@ def after_step(model: LoadedModel, step: DownloadedStep, *, needs_digest: bool) 
         array.flags.writeable = False
     if digest.digest() != expected:
         raise ValueError(f"it leads to {digest.digest()}, not to {expected}")
-    fields = {"params": params, "metadata": header.metadata, "preparation": preparation_of(header.metadata)}
-    return replace(model, digest=header.digest, round=step.round, arrays=None, view=None, **fields)
+    return replace(
+        model,
+        digest=header.digest,
+        round=step.round,
+        params=params,
+        preparation=preparation_of(header.metadata),
+        metadata=header.metadata,
+        arrays=None,
+        view=None,
+    )
