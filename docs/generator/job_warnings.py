@@ -17,8 +17,9 @@ WARNINGS: Final = {
             "client's log then names."
         ),
         "UpdatesCut": (
-            "With [`updateType`](../operate/sizing.md#two-to-eight-bits), the updates of a tensor were several times as large as in the "
-            "round before, and its grid cut them off. Their mean is scaled up for that, but has lost detail."
+            "With [`updateType`](../operate/sizing.md#two-to-eight-bits), the updates of a tensor were several times "
+            "as large as in the round before, and its grid cut them off. Their mean is scaled up for that, but has "
+            "lost detail."
         ),
         "UpdatesNotSmaller": (
             "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
