@@ -26,7 +26,9 @@ def packed(values: Unsigned, bits: int) -> npt.NDArray[np.uint8]:
     """Return the lowest bits of flat values, which have the type `container`."""
     if bits == 8:
         return values.view(np.uint8)
-    return np.concatenate([np.packbits(values & (1 << bit) != 0) for bit in range(bits)])
+    # NumPy is fast only with bytes, and takes each that is not zero for a 1.
+    octets = [values] if bits < 8 else [(values >> shift).astype(np.uint8) for shift in range(0, bits, 8)]
+    return np.concatenate([np.packbits(octets[bit // 8] & (1 << bit % 8)) for bit in range(bits)])
 
 
 def unpacked(data: bytes | memoryview, count: int, bits: int) -> Unsigned:

@@ -77,10 +77,10 @@ def rounded_block(change: Values, bits: int) -> StepBlock:
     top = top_level(bits)
     groups = _grouped(change)
     largest = np.maximum(np.maximum(groups.max(axis=1), -groups.min(axis=1)), _SMALLEST_UNIT)
-    scaled = groups / largest[:, None]  # at most 1, so that float32 holds their powers
+    scaled = groups * (1 / largest)[:, None]  # at most 1, so that float32 holds their powers
     powers = np.square(scaled)
-    squares = np.maximum(powers.sum(axis=1), 1)
-    fourths = np.maximum(np.square(powers, out=powers).sum(axis=1), 1)
+    squares = np.maximum(np.einsum("ij->i", powers), 1)
+    fourths = np.maximum(np.einsum("ij,ij->i", powers, powers), 1)
     ratios = fourths / squares  # 1 if all values that are not zero have one size, which the grid then meets exactly
     ends = np.clip(np.float32(REACH[bits]) * np.sqrt(ratios), ratios, 1)
     scaled *= (top / ends)[:, None]

@@ -42,9 +42,20 @@ FRACTION_BITS: Final = 16
 """Each value takes so many random bits."""
 _NEGLIGIBLE: Final = 2.0**-100
 """A block whose values are all below this counts as zero, since float32 cannot hold their inverse."""
+_MARGIN: Final = 1.000001
+"""Rounding to float32 makes no value larger by this factor."""
 _ZEROS: Final = memoryview(bytes(BLOCK * FRACTION_BITS // 8))
 
 Update = TypeVar("Update", bound=EncodedUpdate)
+
+
+class _Powers(NamedTuple):
+    """A block of weighted values x: their number, the largest absolute one, and the sums of x^2 and x^4."""
+
+    size: int
+    largest: float
+    squares: float
+    fourths: float
 
 
 class _Tensor(NamedTuple):
@@ -109,51 +120,48 @@ def _rounded(
     pieces: Callable[[], Iterator[Values]], name: str, bits: int, unit: float, weight: int, key: bytes
 ) -> _Tensor:
     """Round one tensor, times a weight. With the unit 0, it gets one that fits it."""
-    count, largest, squares, fourths = _powers(pieces(), weight)
-    if not largest <= LARGEST:
+    powers = [_powers(values, weight) for values in pieces()]
+    if not all(block.largest <= LARGEST for block in powers):
         raise NonFiniteError(f"train moved {name!r} too far to round it; lower the learningRate")
+    squares = math.fsum(block.squares for block in powers)
+    fourths = math.fsum(block.fourths for block in powers)
+    largest = max(block.largest for block in powers)
     unit = unit or unit_for(min(end_for(squares, fourths, bits), largest), bits)
     top = top_level(bits) << FRACTION_BITS
-    scale = weight * (1 << FRACTION_BITS) / unit
-    is_cut = largest > unit * top_level(bits)
+    fraction = unit / (1 << FRACTION_BITS)
     # Another update gets other random numbers, so a server cannot learn them from one and use them on the next.
     random_bits = keystream(hmac.digest(key, struct.pack("<3d", squares, fourths, unit), "sha256"))
     levels = []
-    kept = 0.0
-    excess = 0.0
-    for values in pieces():
-        scaled = values * np.float32(scale)  # in units, with FRACTION_BITS after the point
-        within = np.clip(scaled, -top, top)
-        if is_cut:
-            scaled -= within
-            excess += float(np.abs(scaled, out=scaled).sum())
-            kept += float(np.square(within, out=scaled).sum())
-        integers = within.astype(np.int32)
+    kept = []
+    overlap = 0.0
+    for values, block in zip(pieces(), powers, strict=True):
+        scaled = values * np.float32(weight / fraction)  # in units, with FRACTION_BITS after the point
+        if block.largest * _MARGIN < top * fraction:
+            kept.append(block.squares)
+        else:
+            excess = scaled
+            scaled = np.clip(scaled, -top, top)
+            excess -= scaled
+            overlap += top * float(np.einsum("i->", np.abs(excess, out=excess))) * fraction**2
+            kept.append(float(np.einsum("i,i->", scaled, scaled)) * fraction**2)
+        integers = scaled.astype(np.int32)
         integers += np.frombuffer(random_bits.update(_ZEROS[: 2 * values.size]), "<u2")
         integers >>= FRACTION_BITS
         codes = integers.astype(np.uint8)
         codes += top_level(bits)
         levels.append(packed(codes, bits).data)
-    to_squares = (unit / (1 << FRACTION_BITS)) ** 2
-    totals = (squares, fourths, kept * to_squares if is_cut else squares, top * excess * to_squares)
+    count = sum(block.size for block in powers)
+    totals = (squares, fourths, math.fsum(kept), overlap)
     return _Tensor(unit, Spread(*(min(total / count, sums.LARGEST) for total in totals)), levels)
 
 
-def _powers(pieces: Iterator[Values], weight: int) -> tuple[int, float, float, float]:
-    """Return the number of weighted values, the largest absolute one, and their sums of x^2 and x^4."""
-    count = 0
-    largest = 0.0
-    squares = 0.0
-    fourths = 0.0
-    for values in pieces:
-        count += values.size
-        size = float(max(values.max(), -values.min()))
-        if not math.isfinite(size):
-            return count, math.inf, math.inf, math.inf
-        if size > _NEGLIGIBLE:
-            powers = np.square(values * np.float32(1 / size))  # at most 1, so that float32 holds their powers
-            size *= weight
-            largest = max(largest, size)
-            squares += float(powers.sum()) * size**2
-            fourths += float(np.square(powers, out=powers).sum()) * size**4
-    return count, largest, squares, fourths
+def _powers(values: Values, weight: int) -> _Powers:
+    """Measure a block. `np.einsum` is three times as fast as `np.sum`, and unlike BLAS it has no threads."""
+    largest = float(np.maximum(values.max(), -values.min()))
+    if not _NEGLIGIBLE < largest < math.inf:
+        return _Powers(values.size, largest * weight, 0.0, 0.0)
+    powers = values * np.float32(1 / largest)  # at most 1, so that float32 holds their powers
+    powers *= powers
+    largest *= weight
+    squares = float(np.einsum("i->", powers)) * largest**2
+    return _Powers(values.size, largest, squares, float(np.einsum("i,i->", powers, powers)) * largest**4)
