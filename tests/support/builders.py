@@ -248,9 +248,10 @@ def info(
 def learned(observed: Observed, action: Action, answer: Any) -> Observed:
     """Return the observations with a reply, as the loop stores it."""
     observations = Observations()
-    observations.update(replies=observed.replies)
+    observations.update(replies=observed.replies, roll=observed.roll)
     observations.learn(action, answer)
-    return replace(observed, replies=observations.look(()).replies)
+    found = observations.look(())
+    return replace(observed, replies=found.replies, roll=found.roll)
 
 
 def with_evaluation(observed: Observed, asked: PodView, view: EvaluationView, *, is_running: bool = False) -> Observed:
@@ -470,7 +471,8 @@ class SeenBuilder:
 
     def answered(self, action: Action, answer: Any) -> Self:
         """Add the answer of a client or a party."""
-        return self.with_observed(replies=learned(self.observed, action, answer).replies)
+        found = learned(self.observed, action, answer)
+        return self.with_observed(replies=found.replies, roll=found.roll)
 
     def acknowledged(self, action: StartTask) -> Self:
         """Record that a client accepted a task."""

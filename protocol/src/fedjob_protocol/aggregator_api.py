@@ -302,6 +302,8 @@ class RoundSpec(Message):
     """Secure sums and differential privacy."""
     update_type: UpdateType | None = Field(default=None, exclude_if=is_absent)
     """The type to which updates are rounded."""
+    work: Name | None = Field(default=None, exclude_if=is_absent)
+    """A name for the settings of the clients' tasks. An attempt with the same one may keep the updates of the last."""
     is_held: bool = Field(default=False, exclude_if=is_absent)
     """Take updates, but do not close until the same request comes without this field. Meanwhile the round before can
     still get its evaluation."""
@@ -617,6 +619,8 @@ class RoundView(Answer):
     """While open, if the round takes partial sums or is a secure sum."""
     roster: Roster | None = Field(default=None, exclude_if=is_absent)
     """The list of a secure sum's parties, while masking and unmasking."""
+    lacks_inputs_of: tuple[ClientIndex, ...] | None = Field(default=None, exclude_if=is_absent)
+    """While masking: the clients of the parties whose masked input has not arrived."""
     model_bytes: int | None = Field(default=None, ge=0, le=MAX_SAFE_INTEGER, exclude_if=is_absent)
     """In round 0, until it is committed: the size of the initial model, once its upload has begun."""
     restarted: ClientIndex | None = Field(default=None, exclude_if=is_absent)

@@ -462,7 +462,7 @@ def test_a_session_with_too_few_clients_waits_for_a_lost_one_or_a_new_one(tmp_pa
         lost.process.terminate()
         lost.process.wait()
         (tmp_path / "hold-1").unlink()
-        wait_until(lambda: server.session(1).status().reason == "QuorumLost", "that the session waits")
+        wait_until(lambda: server.session(1).status().reason == "WaitingForClients", "that the session waits")
         port = free_port() if is_new else lost.port
         with hand_started(tmp_path, server.url, 1, *TRAINS, FEDJOB_PORT=str(port), **variables):
             assert server.wait_for_session(1).rounds == 2

@@ -5,9 +5,10 @@ performs the commands in order. Times are in the events, since the machine has n
 seconds, and ``at`` is wall-clock time.
 
 Exactly once: a round is opened only on top of the last committed one, an update gets into the sums only through `Offer`
-or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused. A
-secure sum takes `OfferMasked` instead, once from each of its parties, and commits only with all of them. If the
-algorithm has queries, none of these counts before every participant has answered each query once.
+or `OfferSum` of the open attempt, once per client, and `Committed` advances by one round. Everything else is refused.
+A new attempt empties the sums, unless it inherits all their updates. A secure sum takes `OfferMasked` instead, once
+from each of its parties, and commits only with all of them. If the algorithm has queries, none of these counts before
+every participant has answered each query once.
 """
 
 from collections.abc import Iterable
@@ -51,6 +52,7 @@ from fedjob_aggregator._rounds.events import (
     RecordClosed,
     ReportFailure,
     StartAttempt,
+    StartPhase,
     StopUploads,
     SumAdded,
     SumsLost,
@@ -58,6 +60,7 @@ from fedjob_aggregator._rounds.events import (
     UploadRefused,
     WriteCheckpoint,
 )
+from fedjob_aggregator._rounds.inheriting import inheriting
 from fedjob_aggregator._rounds.parties import Parties
 from fedjob_aggregator._rounds.queries import Queries
 from fedjob_aggregator._rounds.query_rules import join, offer_answer, query_computed
@@ -178,8 +181,11 @@ def _open(state: State, event: Open) -> Step:
         parties=Parties(least=secure.min_parties) if secure else None,
         queries=Queries() if event.has_queries else None,
     )
-    commands = (StopUploads(detail="a new attempt was opened"), StartAttempt(attempt=attempt))
-    return continue_with(state, attempt, *commands)
+    stop = StopUploads(detail="a new attempt was opened")
+    if current is not None and (heir := inheriting(attempt, current)):
+        closed = close_if_due(state, heir)
+        return replace(closed, commands=(stop, StartPhase(attempt=heir), *closed.commands))
+    return continue_with(state, attempt, stop, StartAttempt(attempt=attempt))
 
 
 def check_base(state: State, base: ModelReference | None) -> None:
@@ -203,13 +209,17 @@ def _model_in_words(model: ModelReference | None) -> str:
 def _open_again(state: State, current: Attempt, spec: RoundSpec) -> Step:
     """Accept the same request again, which may release the attempt. A higher term takes it over with all updates."""
     was_held = current.spec.is_held
-    if spec.model_copy(update={"term": current.spec.term, "is_held": was_held}) != current.spec:
+    # A new operator knows no labels of a client that is away, and the name of the work serves only the next attempt.
+    kept = {"participants": current.spec.participants, "work": current.spec.work}
+    has_same_clients = [participant.client for participant in spec.participants] == list(current.participants)
+    comparable = spec.model_copy(update={**kept, "term": current.spec.term, "is_held": was_held})
+    if not has_same_clients or comparable != current.spec:
         raise Refusal(
             ErrorCode.ROUND_CONFLICT,
             f"attempt {spec.attempt} of round {current.round} is open with other settings; use a higher attempt",
         )
     is_held = was_held and spec.is_held  # a late copy of the first request must not undo the release
-    current = replace(current, spec=spec.model_copy(update={"is_held": is_held}))
+    current = replace(current, spec=spec.model_copy(update={**kept, "is_held": is_held}))
     if was_held and current.state is RoundState.OPEN:
         return close_if_due(state, current)
     return continue_with(state, current)

@@ -41,6 +41,7 @@ MAX_JUDGEMENTS: Final = 1000
 def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
     """Return the view of a round that is not committed; ``now`` is in monotonic seconds."""
     is_open = attempt.state is RoundState.OPEN
+    lacking = attempt.parties.missing_clients if attempt.parties and attempt.state is RoundState.MASKING else ()
     return RoundView(
         round=attempt.round,
         state=attempt.state,
@@ -54,6 +55,7 @@ def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
         storage=attempt.storage,
         sum_rule=attempt.sum_rule if is_open else None,
         roster=attempt.parties.roster if attempt.parties and attempt.state in WITH_ROSTER else None,
+        lacks_inputs_of=tuple(sorted(lacking)) or None,
         restarted=attempt.queries.restarted if attempt.queries else None,
         held_for=tuple(attempt.participants) if attempt.spec.is_held else None,
     )

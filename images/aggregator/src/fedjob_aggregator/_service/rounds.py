@@ -57,6 +57,7 @@ from fedjob_aggregator._rounds.events import (
     UploadRefused,
     WriteCheckpoint,
 )
+from fedjob_aggregator._rounds.inheriting import has_usable_sums
 from fedjob_aggregator._rounds.machine import step
 from fedjob_aggregator._rounds.state import Attempt, State, restored
 from fedjob_aggregator._rounds.views import committed_view, current_view, overview
@@ -517,7 +518,8 @@ class RoundService:
         if has_changed:
             if not isinstance(event, OfferAnswer | QueryPosed):  # no view shows them
                 self._changed.set()
-            if self.state.current is not None and self.state.current.state is RoundState.ABANDONED:
+            current = self.state.current
+            if current is not None and current.state is RoundState.ABANDONED and not has_usable_sums(current):
                 self._writer.end_round()
         return futures
 

@@ -1,7 +1,8 @@
 """Let a job that has started wait for the members of its sites, without using attempts or deadlines.
 
-Afterwards an open round is repeated with the same participants, as after a restart of the aggregator. If only the
-sites' training pods wait, the round stays open, and this module just keeps the time: see ``steps/held_up.py``.
+Afterwards an open round is repeated with the same participants and a new deadline, and keeps the updates that have
+arrived. A secure sum with a roster goes on in its attempt. If only the sites' training pods wait, the round stays open,
+and this module just keeps the time: see ``steps/held_up.py``.
 
 A member is the client process that a federation's site starts for one job. The decision calls `await_sites` in each
 pass, before it drives the round.
@@ -20,7 +21,7 @@ from fedjob_operator._core.state.observed import Cause, after, earliest
 from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, pod_waits, site_indices, with_federation
 from fedjob_operator._core.steps.held_up import is_held_up
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._records.round_states import RoundState
+from fedjob_protocol._records.round_states import WITH_ROSTER, RoundState
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
 
 
@@ -125,6 +126,9 @@ def _continued(context: Context, federation: JobFederation) -> FederatedJobStatu
 def _after_wait(context: Context, federation: JobFederation) -> FederatedJobStatus:
     """Return the status at the end of a wait for members."""
     current = context.status.current_round
+    view = context.view(current.number) if current else None
+    if view is not None and view.state in WITH_ROSTER:  # another attempt would have other masks, and new uploads
+        return _continued(context, federation)
     # Without the aggregator's boot id, the round gets a new attempt, as after a restart.
     current = current.model_copy(update={"boot_id": None}) if current else None
     return _continued(context, federation).model_copy(update={"current_round": current})

@@ -81,11 +81,7 @@ def _obstacles(context: Context, entries: Sequence[SilentClient]) -> Iterator[tu
         clients = pod_clients(context.job, entry.client)
         others = present.difference(clients)
         obstacle = (
-            _needs_all(context)
-            or _seal(context, clients)
-            or _quorum(context, others)
-            or _parties(context, others)
-            or policy_obstacle(context, others)
+            _needs_all(context) or _seal(context, clients) or _quorum(context, others) or sum_obstacle(context, others)
         )
         if obstacle is None:
             present = others
@@ -128,6 +124,11 @@ def _quorum(context: Context, others: frozenset[int]) -> str | None:
         if len(others.intersection(direction.participants)) < needed:
             return "the ServerApp needs it in this round"
     return None
+
+
+def sum_obstacle(context: Context, others: Collection[int]) -> str | None:
+    """Return why these clients alone could not make a secure sum; ``None`` if they can, or the job has no masks."""
+    return _parties(context, others) or policy_obstacle(context, others)
 
 
 def _parties(context: Context, others: Collection[int]) -> str | None:

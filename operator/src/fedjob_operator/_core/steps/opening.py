@@ -44,6 +44,7 @@ from fedjob_operator._core.steps.intents import (
     too_few_clients,
     with_open_intent,
 )
+from fedjob_operator._core.steps.outages import awaited_outage
 from fedjob_operator._core.steps.retries import after_failure
 from fedjob_operator._core.steps.sharing import shared_ranges
 from fedjob_operator._core.steps.survey import pooled
@@ -72,7 +73,7 @@ def open_round(context: Context, current: CurrentRound, view: RoundView | None) 
     # With on-demand pods, participants of an open round may have finished and have no pod any more.
     is_open = view is not None and view.state is RoundState.OPEN and view.attempt == current.attempt
     may_be_gone = is_open and has_on_demand_pods(context.spec) and current.selected != ()
-    if not may_be_gone and (waiting := _await_participants(context, current)):
+    if not may_be_gone and (waiting := _await_participants(context, current, view)):
         return waiting
     if counting := _await_counts(context, current):
         return counting
@@ -117,7 +118,7 @@ def _send_request(context: Context, current: CurrentRound) -> Step:
     return Step(status=status, actions=(action,))
 
 
-def _await_participants(context: Context, current: CurrentRound) -> Step | None:
+def _await_participants(context: Context, current: CurrentRound, view: RoundView | None) -> Step | None:
     """Return the step that waits for the participants; ``None`` once the round can be opened.
 
     Once one participant is ready, the round does not wait for those that wait for resources: they get a pod when others
@@ -134,9 +135,19 @@ def _await_participants(context: Context, current: CurrentRound) -> Step | None:
     if not_ready and not num_ready and not starting:  # all wait for resources, which has no time limit
         return Step(status=_provisioning(context, current, not_ready))
     num_queued = len(not_ready) - len(starting)
-    if not num_ready or num_ready + num_queued < needed_reports(context, current.number):
-        return after_failure(context, current, missing_clients(context), view=None)
-    return None
+    if num_ready and num_ready + num_queued >= needed_reports(context, current.number):
+        return None
+    if not starting and _may_succeed_later(context, current, view):
+        return None
+    return after_failure(context, current, missing_clients(context), view=None)
+
+
+def _may_succeed_later(context: Context, current: CurrentRound, view: RoundView | None) -> bool:
+    """Return whether to open an attempt that lacks members now. A round grants them one deadline to return."""
+    is_running = view is not None and view.attempt == current.attempt  # it only gets the term of this operator
+    if is_running:
+        return True
+    return not context.status.failed_attempts and awaited_outage(context, current, view=None) is not None
 
 
 def _await_counts(context: Context, current: CurrentRound) -> Step | None:
@@ -217,9 +228,16 @@ def open_action(context: Context, current: CurrentRound, *, is_held: bool = Fals
         shared_ranges=shared_ranges(context),
         privacy=client_privacy(spec),
         update_type=spec.training.update_type,
+        work=_work(context),
         is_held=is_held,
     )
     return OpenRound(pod=context.leader, round=current.number, spec=body)
+
+
+def _work(context: Context) -> str:
+    """Return a name that changes whenever the tasks of a round may: with the spec, and after a divergence."""
+    recovery = context.status.recovery
+    return f"{context.job.metadata.generation}/{recovery.round if recovery else 0}"
 
 
 def _num_clients_to_send(context: Context) -> int | None:

@@ -41,6 +41,7 @@ from fedjob_operator._core.steps.intents import (
     repeat_attempt,
     too_few_clients,
 )
+from fedjob_operator._core.steps.outages import seal_obstacle
 from fedjob_protocol._codes.errors import backoff_seconds
 from fedjob_protocol._codes.reasons import RAISED, Reason
 from fedjob_protocol.aggregator_api import OMITTED, FailedClient, RoundView
@@ -113,6 +114,8 @@ def after_failure(context: Context, current: CurrentRound, cause: str, *, view: 
     reported = len(view.reported) if view else 0
     message = f"round {current.number}, attempt {current.attempt}: {reported} reported, {needed} needed"
     message += f"; {cause}" if cause else " at the deadline"
+    if seal := seal_obstacle(context, current, absent=frozenset(current.selected) - context.pods.ready):
+        message = f"{seal}; {message}"
     if displaced := _displaced(context, current, view, needed):
         if context.pods.ready.issuperset(displaced) and view is not None:
             return Step(status=repeat_attempt(context, status, current))

@@ -4,7 +4,7 @@ The intent is ``status.currentRound``: the attempt that the operator has decided
 answer about that round. The decision calls `drive` in each pass, which compares the two:
 
 - The aggregator does not know the attempt: open it. Before round 0, survey the clients' tables.
-- It is open: send the participants their tasks, and report those that are lost.
+- It is open: send the participants their tasks, and report those that are lost, unless the round needs them back.
 - It has fixed the roster of a secure sum, the list of its parties: have them mask their updates, and reveal the seeds
   that unmask the total.
 - It is abandoned: try again, wait, or fail the job.
@@ -15,6 +15,7 @@ the aggregator has committed, never the other way round.
 """
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
@@ -42,6 +43,7 @@ from fedjob_operator._core.steps.head_start import head_start
 from fedjob_operator._core.steps.hosts import by_pod, countings_ahead
 from fedjob_operator._core.steps.intents import attempt_title, repeat_attempt
 from fedjob_operator._core.steps.opening import open_action, open_round
+from fedjob_operator._core.steps.outages import Outage, awaited_outage, with_outage
 from fedjob_operator._core.steps.progress import follow_progress
 from fedjob_operator._core.steps.retries import after_abandonment
 from fedjob_operator._core.steps.secure_sums import Dropped, Refused, Revealed, exchange
@@ -59,6 +61,7 @@ from fedjob_protocol.aggregator_api import AggregatorState, RoundView
 
 MAX_NAMED: Final = 3
 """Maximum number of missing clients that a message names."""
+_AWAITING_UPLOADS: Final = frozenset({RoundState.OPEN, RoundState.MASKING})
 _FINAL_REFUSALS: Final = frozenset(
     code for code in ErrorCode if not code.retryable and code not in (ErrorCode.STALE_TERM, ErrorCode.STALE_ATTEMPT)
 )
@@ -117,9 +120,11 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     pending = _pending(current, view)
     if status := recalled(context, current, pending):
         return Step(status=status)
-    step = Step(status=_with_progress(context, current, view, pending))
+    outage = awaited_outage(context, current, view) if view.state is RoundState.OPEN else None
+    step = Step(status=_with_progress(context, current, view, pending, outage))
     if view.state is RoundState.OPEN:
-        step = _serve_pending(context, step, current, view, pending)
+        served = [index for index in pending if index not in outage.clients] if outage else pending
+        step = _serve_pending(context, step, current, view, served)
     step = follow_progress(context, step, pending).acting(*keep_origin_served(context, current))
     num_settled = None
     if has_on_demand_pods(context.spec):  # each report frees a pod, so the watch has to return at once
@@ -135,7 +140,7 @@ def _pending(current: CurrentRound, view: RoundView) -> list[int]:
 
 
 def _with_progress(
-    context: Context, current: CurrentRound, view: RoundView, pending: Sequence[int]
+    context: Context, current: CurrentRound, view: RoundView, pending: Sequence[int], outage: Outage | None
 ) -> FederatedJobStatus:
     """Return the status with the number of reports, and a message that says what the round waits for."""
     status = context.status
@@ -147,10 +152,15 @@ def _with_progress(
     if view.storage is not None:  # the aggregator cannot write to its volume
         message = f"round {current.number} cannot be committed: {view.storage.message}{advice}; trying again"
         return progressing(context, status, Reason.CHECKPOINT_FAILED, message, holds=False)
+    if outage:
+        return with_outage(context, status, outage, is_idle=outage.clients.issuperset(pending))
     message = attempt_title(current, status) + advice
-    if view.state is RoundState.OPEN and 0 < len(pending) < len(current.selected):
+    if view.state in _AWAITING_UPLOADS and 0 < len(pending) < len(current.selected):
         awaited = _awaited_clients(context.job, pending, current.started_at)
-        message += f"; {len(view.reported)} reported, waiting for {awaited}"
+        arrived = f"{len(view.reported)} reported"
+        if view.state is RoundState.MASKING:
+            arrived = f"{len(view.reported) - len(pending)} uploaded"
+        message += f"; {arrived}, waiting for {awaited}"
     if transfers := given_up(context.job, view.failed):
         return progressing(context, status, Reason.TRANSFER_FAILED, f"{message}; {transfers}")
     return progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
@@ -191,6 +201,11 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
     def destination(party: int) -> Destination:
         return upload_destination(context, current, view, MASKED_PATH, sender=party, failing="")
 
+    watch = WatchRound(pod=context.leader, round=number, attempt=current.attempt, phase=view.state.value)
+    pending = view.lacks_inputs_of or ()
+    outage = awaited_outage(context, current, view)
+    if outage:  # the party keeps its keys, so the masked inputs stay valid
+        return Step(status=_with_progress(context, current, view, pending, outage), actions=(watch,))
     has_all_masked_updates = view.state is RoundState.UNMASKING
     outcome = exchange(context, name, view.roster, destination=destination, is_added=has_all_masked_updates)
     match outcome:
@@ -212,7 +227,8 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
             step = Step(status=status, actions=(SendSeeds(pod=context.leader, round=number, seeds=seeds),))
         case Step():
             step = outcome
-    return step.acting(WatchRound(pod=context.leader, round=number, attempt=current.attempt, phase=view.state.value))
+    status = _with_progress(context.with_status(step.status), current, view, pending, outage=None)
+    return replace(step, status=status).acting(watch)
 
 
 def _awaited_clients(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:

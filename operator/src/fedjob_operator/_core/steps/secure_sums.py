@@ -7,8 +7,8 @@ removes. A party begins with a statement, `Ready`, which has its keys and the nu
 The decision calls `exchange` in each pass, for the updates of a round and for statistics. It takes one of three steps:
 
 1. Send each party the roster: the statements of all parties, with their keys. The party then masks its input.
-2. Write the seal into the status: a digest of the parties and their inputs. A job that may leave silent parties out
-   first calls the roll: it asks each once more whether it is there.
+2. Write the seal into the status: a digest of the parties and their inputs. Just before, call the roll: ask each
+   party once more whether it is there.
 3. Ask each party for its seed.
 
 The seal is in the status before any party is asked for its seed. From then on the sum may have been read, so every
@@ -24,7 +24,6 @@ from typing import Final
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._core.diagnostics.needs import extra_seconds
-from fedjob_operator._core.scheduling.leaving_out import leaves_out
 from fedjob_operator._core.state.actions import AskParty, CallRoll
 from fedjob_operator._core.state.conditions import is_suspended
 from fedjob_operator._core.state.context import Context, Step
@@ -195,10 +194,8 @@ def _final_failure(context: Context, call: AskParty, ready: Ready) -> Dropped | 
 def _call_roll(context: Context, name: SumName, roster: Roster) -> Step | None:
     """Return the step that asks the parties whether they are still there; ``None`` once all have just answered.
 
-    One that has frozen since its upload can still be left out now, but not after the seal.
+    One that has frozen or died since its upload can still be left out now, but not after the seal.
     """
-    if not leaves_out(context):
-        return None
     calls = []
     for ready in roster:
         pod = context.pods.clients[min(ready.examples)]

@@ -14,7 +14,7 @@ from fedjob_client.settings import Settings
 from fedjob_operator._adapters.http import HttpPrograms
 from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.status_sites import SurveyStatus
-from fedjob_operator._core.state.actions import AskClients, AskParty, FetchInfo, OpenRound
+from fedjob_operator._core.state.actions import AskClients, AskParty, CallRoll, FetchInfo, OpenRound
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._http.application import Application
 from fedjob_protocol._messages.registration import MemberRequest
@@ -48,7 +48,7 @@ class Surveyed(HttpPrograms):
         for number in range(60):
             self.what = self.what.with_observed(replies={}) if number == crash_at else self.what
             self.job, step = settled(self.job, self.what)
-            if not (calls := of_type(step, AskClients | AskParty)):
+            if not (calls := of_type(step, AskClients | AskParty | CallRoll)):
                 break
             self.what = self.what.answered(calls[0], await self.perform(calls[0]))
         assert of_type(step, OpenRound), self.job.status.message

@@ -5,9 +5,9 @@ import re
 from fedjob_operator._api.status_models import ModelSize
 from fedjob_operator._api.status_rounds import SecureSum
 from fedjob_operator._api.types import Phase
-from fedjob_operator._core.state.actions import AskParty, DeletePod, ReportFailure, SendSeeds
+from fedjob_operator._core.state.actions import AskParty, CallRoll, DeletePod, ReportFailure, SendSeeds
 from fedjob_operator._core.state.observed import PodRole
-from fedjob_operator._core.steps.secure_sums import FINISH_SECONDS
+from fedjob_operator._core.steps.secure_sums import FINISH_SECONDS, ROLL_SECONDS
 from fedjob_protocol._messages.party_api import PartyView, RevealTask, RosterTask
 from fedjob_protocol._privacy.secure_api import Purpose, SumName, seal_of
 from fedjob_protocol._records.round_states import RoundState
@@ -40,10 +40,24 @@ def masked(state=RoundState.UNMASKING, roster=ROSTER, seed=None, **view):
 def test_seeds_are_asked_for_once_all_inputs_are_added_and_the_seal_is_stored():
     job, step = settled(JOB, masked(RoundState.MASKING))
     assert (job.status.secure_sum, of_type(step, AskParty)) == (None, [])
-    step = decided(JOB, masked())
+    job, step = settled(JOB, masked())
+    there = masked()
+    for call in of_type(step, CallRoll):
+        assert settled(JOB, there)[0].status.secure_sum is None
+        there = there.answered(call, info(call.pod.index))
+    assert settled(JOB, there, now=at(ROLL_SECONDS + 1))[0].status.secure_sum is None
+    step = decided(JOB, there)
     assert (step.status.secure_sum, of_type(step, AskParty)) == (SEALED.status.secure_sum, [])
     assert [type(call.task) for call in of_type(settled(SEALED, masked())[1], AskParty)] == [RevealTask] * 3
     assert only(settled(SEALED, masked(seed="7" * 64))[1], SendSeeds).seeds.seeds.keys() == {0, 1, 2}
+
+
+def test_a_job_that_has_lost_a_party_of_its_seal_says_so_with_the_way_out():
+    abandoned = masked(RoundState.ABANDONED).lost(1)
+    status = settled(SEALED.policy(maxAttempts=1), abandoned)[0].status
+    assert status.phase is Phase.WAITING_FOR_CLIENTS
+    assert "the sum is sealed with client 1" in status.message
+    assert "start a new job from the model of round 0" in status.message
 
 
 def test_a_sealed_round_is_repeated_with_the_same_clients_and_fails_with_other_inputs():
