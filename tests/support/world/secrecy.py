@@ -11,8 +11,8 @@ import numpy as np
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_protocol._codes import routes
 from fedjob_protocol._messages.party_api import PartyView, ReadyReport, RevealTask
-from fedjob_protocol._privacy.masked_arrays import masked_blocks
-from fedjob_protocol._privacy.masks import removal, with_wide_masks
+from fedjob_protocol._privacy.masked_arrays import Part, apply_masks
+from fedjob_protocol._privacy.masks import Masks, removal, with_wide_masks
 from fedjob_protocol._privacy.secure_api import Purpose, SumName
 from fedjob_protocol._steps.api import StepView
 from tests.support.world.http import Request, Response
@@ -97,12 +97,19 @@ class Secrecy:
         is_stored = lines == [f"{name.purpose} {name.round} {seal}"]
         require(is_stored, f"party {party} reveals before the seal is on its disk: {name}")
         data, masks = self._masked[name, party], removal([view.seed])
-        readings = with_wide_masks(data, masks), b"".join(masked_blocks([data], masks))  # in either width
+        readings = [with_wide_masks(data, masks), with_wide_masks(data, Part.WIDE.masks(masks)), _as_sums(data, masks)]
         is_hidden = all(_looks_random(each[: len(data)]) for each in readings)
         require(is_hidden, f"the seed of party {party} alone unmasks its input: {name}")
         self.revealed.add(name)
 
 
+def _as_sums(data: bytes, masks: Masks) -> bytes:
+    """Apply masks to the first frame of an input to a round."""
+    values = np.frombuffer(data, "<i8", len(data) // 8).copy()
+    apply_masks([values], Part.SUMS.masks(masks))
+    return values.tobytes()
+
+
 def _looks_random(data: bytes) -> bool:
     """Every plain input ends with a zero. A random word is this near to zero once in 2^55."""
-    return bool((np.abs(np.frombuffer(data, dtype="<i8")) > 256).all())
+    return bool((np.abs(np.frombuffer(data, "<i8", len(data) // 8)) > 256).all())

@@ -44,7 +44,7 @@ class NumpyKernels:
         """Add weight * rint(value * 2^scaleBits) to every sum, in place."""
         for begin in range(0, values.size, BLOCK_ELEMENTS):
             block = slice(begin, begin + BLOCK_ELEMENTS)
-            scaled = values[block] * np.float64(factor(scale_bits))
+            scaled = values[block] * np.float32(factor(scale_bits))  # exact, since it only changes the exponent
             integers = np.rint(scaled, out=scaled).astype(np.int64)
             integers *= weight
             sums[block] += integers

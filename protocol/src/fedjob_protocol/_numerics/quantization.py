@@ -38,12 +38,13 @@ def is_narrow(spec: TensorSpec) -> bool:
 
 def scales_spec(specs: Iterable[TensorSpec]) -> TensorSpec:
     """Return the tensor with the factors of some tensors."""
-    num_factors = sum(_num_blocks(spec) for spec in specs if is_narrow(spec))
+    num_factors = sum(num_scales(spec.elements) for spec in specs if is_narrow(spec))
     return TensorSpec(name=SCALES, dtype=DType.F32, shape=(num_factors,))
 
 
-def _num_blocks(spec: TensorSpec) -> int:
-    return -(-spec.elements // BLOCK)  # rounded up
+def num_scales(count: int) -> int:
+    """Return the number of scales for so many values."""
+    return -(-count // BLOCK)  # rounded up
 
 
 def rounded(values: Values) -> tuple[npt.NDArray[np.float16], Values]:
@@ -79,7 +80,7 @@ def scales_by_tensor(schema: TensorSchema, data: bytes | bytearray) -> dict[str,
     scales = {}
     begin = 0
     for spec in filter(is_narrow, schema.tensors):
-        end = begin + _num_blocks(spec)
+        end = begin + num_scales(spec.elements)
         scales[spec.name] = factors[begin:end]
         begin = end
     return scales
@@ -89,7 +90,7 @@ def widened(data: memoryview, dtype: DType, scales: Values, begin: int) -> Value
     """Return consecutive values of a narrow tensor, from its element ``begin`` on. They may not be finite."""
     narrow = np.frombuffer(data, dtype=dtype.numpy)
     first_block, offset = divmod(begin, BLOCK)
-    num_blocks = -(-(offset + narrow.size) // BLOCK)  # rounded up
+    num_blocks = num_scales(offset + narrow.size)
     blocks = np.zeros((num_blocks, BLOCK), np.float32)
     values = blocks.reshape(-1)[offset : offset + narrow.size]  # a view, so scaling the blocks scales the values
     with np.errstate(all="ignore"):

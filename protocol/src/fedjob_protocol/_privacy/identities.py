@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, hmac
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from fedjob_protocol._privacy.secure_api import Ready, signed_part
@@ -45,6 +46,18 @@ class IdentityKey:
         for block in [data] if isinstance(data, bytes | bytearray | memoryview) else data:
             mac.update(block)
         return mac.finalize().hex()
+
+    def fast_tag(self, digest: str, blocks: Iterable[memoryview]) -> str:
+        """Return a tag of a large input, several times as fast as `tag`.
+
+        It is the `tag` of a GMAC (NIST SP 800-38D). That never leaves, so its nonce may repeat: it serves as a hash
+        with a secret key, under which two inputs of n blocks collide with a probability of about n / 2^128.
+        """
+        gmac = Cipher(algorithms.AES256(derived(self._tagging, f"gmac/{digest}")), modes.GCM(bytes(12))).encryptor()
+        for block in blocks:
+            gmac.authenticate_additional_data(block)
+        gmac.finalize()
+        return self.tag(f"gmac/{digest}", gmac.tag)
 
 
 def is_signed(ready: Ready) -> bool:

@@ -64,14 +64,9 @@ def removal(seeds: Iterable[str]) -> Masks:
     return Masks(subtracted=tuple(map(bytes.fromhex, seeds)))
 
 
-def second_key(key: bytes) -> bytes:
-    """Derive a second key, for an input with both an update and a wide vector. One key must never mask both."""
-    return derived(key, "mask/wide")
-
-
-def keystream(key: bytes) -> CipherContext:
-    """Return the cipher whose output for zeros is a mask. A key makes one mask only, so the nonce is fixed."""
-    return Cipher(algorithms.AES256(key), modes.CTR(bytes(16))).encryptor()
+def keystream(key: bytes, frame: int = 0) -> CipherContext:
+    """Return the cipher whose output for zeros is a mask. A key makes one mask for each frame, 2^64 counts apart."""
+    return Cipher(algorithms.AES256(key), modes.CTR((frame << 64).to_bytes(16))).encryptor()
 
 
 def wide_bytes(values: Iterable[int]) -> bytes:

@@ -21,6 +21,7 @@ from fedjob_protocol._numerics.tensors import DType, TensorSchema, encode, xxh3_
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport, Weighting
 from tests.unit.aggregator.harness import running
 from tests.unit.aggregator.uploads.test_partial_sums import body_of, send
+from tests.unit.client.secure.test_large_updates import parts_of
 
 SHAPES = {"a": (3, 7001), "b": (5,), "c": (0, 3), "d": (613, 587), "e": ()}
 MODEL = {name: np.zeros(shape, np.float32) for name, shape in SHAPES.items()}
@@ -76,7 +77,7 @@ async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, str
         for client, update in enumerate(updates):
             assert total.add(client, update)
             party.add(client, update)
-        assert b"".join(party.input().array_blocks()) == total.accumulator.sums.tobytes()
+        assert parts_of(party.input())[0] == total.accumulator.sums.tobytes()
         return body_of(total)
 
     expected = await committed(tmp_path / "wide", [encode(widened_by_hand(body)) for body in bodies], changes)
@@ -93,7 +94,7 @@ def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy
         party.add(0, update)
         squares = (np.square(array, dtype=float).sum() for array in widened_by_hand(file_of(update)).values())
         excesses.append(sum(squares) > 1)
-        assert np.linalg.norm(np.frombuffer(b"".join(party.input().array_blocks()), "<i8") / 2.0**40) <= 1 + 1e-7
+        assert np.linalg.norm(np.frombuffer(parts_of(party.input())[0], "<i8") / 2.0**40) <= 1 + 1e-7
     assert any(excesses)
 
 

@@ -1,10 +1,6 @@
 """Updates that are masked block by block: the bytes of whole arrays, little memory, and sources that change."""
 
-import errno
-import hmac
 import json
-import os
-import tempfile
 import tracemalloc
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,27 +14,28 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from fedjob_client._secure.folder import PartyFolder
 from fedjob_client._secure.inputs import Input
 from fedjob_client._secure.job import party_of
-from fedjob_client._secure.large_data import BLOCK_BYTES, LARGE_BYTES, InputLostError
+from fedjob_client._secure.large_data import LARGE_BYTES, PASS_BYTES, InputLostError
+from fedjob_client._secure.masked_body import KEPT_FRAMES
 from fedjob_client._secure.party import Party
+from fedjob_client._secure.summand import Summand
 from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
-from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError
+from fedjob_client._tasks.transfer.aggregator import Transfer
 from fedjob_client._training.encoding import encode_update
 from fedjob_client.settings import Settings
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
 from fedjob_protocol._numerics.clipping import clipping
 from fedjob_protocol._numerics.seeds import training_seed
 from fedjob_protocol._numerics.sums import to_fixed
 from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE
 from fedjob_protocol._privacy.identities import IdentityKey, derived
-from fedjob_protocol._privacy.masks import Masks, masked_wide, second_key, wide_bytes
+from fedjob_protocol._privacy.masked_arrays import FRAME_SUMS, Part
+from fedjob_protocol._privacy.masks import masked_wide, wide_bytes
 from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from tests.support.parties import SITES, examples_of, serving, update_of
-from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import running
 from tests.unit.client.builders import a_config
 
-BLOCK, LARGE = BLOCK_BYTES // 8, LARGE_BYTES // 8
+BLOCK, LARGE = PASS_BYTES // 8, LARGE_BYTES // 8
 """In values."""
 CONTEXT, EXAMPLES, SECRET = digest_of("context"), 7, b"secret"
 RULE = SumRule(scale_bits=30, weighting="Examples", participants=5)
@@ -52,7 +49,9 @@ def arrays_of_size(size, seed=0, *, has_exact=False):
 
 
 def parts_of(given):
-    return b"".join(given.array_blocks()), given.wide
+    integers = np.zeros(given.array.plan.num_sums, "<i8")
+    given.array.add_sums(integers)
+    return integers.tobytes(), given.data
 
 
 def input_of(*clients, rule=RULE, earlier=None, is_host=False):
@@ -78,13 +77,11 @@ def announced(party, given, attempt=1):
     return name, (first, party.ready(name, given), last)
 
 
-def sent_by(session):
-    if session.file is None:
-        return bytes(session.masked())
-    body = session.file.body()
-    data = body.read(0, body.size)
-    assert body.digest == f"xxh3-128:{xxhash.xxh3_128_hexdigest(data)}"
-    return data
+def sent_by(session, step=700_001):
+    """Read a body in ranges that end within frames, the last one first."""
+    body = session.body().lazy()
+    parts = [body.read(begin, min(begin + step, body.size)) for begin in reversed(range(0, body.size, step))]
+    return b"".join(reversed(parts))
 
 
 def whole_integers(clients, clip_norm):
@@ -98,14 +95,18 @@ def whole_integers(clients, clip_norm):
     return total, wide_bytes(sum(map(to_fixed, map(float, column))) for column in exact)
 
 
-def whole_masked(integers, wide, masks):
-    masked = np.append(integers, 0)
-    for sign, keys in ((1, masks.added), (-1, masks.subtracted)):
-        for key in keys:
-            stream = Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor().update(bytes(masked.nbytes))
-            masked += sign * np.frombuffer(stream, "<i8")
-    second = Masks(added=tuple(map(second_key, masks.added)), subtracted=tuple(map(second_key, masks.subtracted)))
-    return masked.tobytes() + (masked_wide(wide, second) if wide else b"")
+def whole_masked(integers, wide, session):
+    frames, masks = [], session.masks
+    for number, begin in enumerate(range(0, integers.size, FRAME_SUMS)):
+        masked = np.append(integers[begin : begin + FRAME_SUMS], 0)
+        for sign, keys in ((1, masks.added), (-1, masks.subtracted)):
+            for key in keys:
+                cipher = Cipher(algorithms.AES(derived(key, "mask/sums")), modes.CTR(number.to_bytes(8) + bytes(8)))
+                masked += sign * np.frombuffer(cipher.encryptor().update(bytes(masked.nbytes)), "<i8")
+        frames.append(masked.tobytes())
+    if wide:
+        frames.append(masked_wide(wide, Part.WIDE.masks(masks)))
+    return b"".join(frame + xxhash.xxh3_128_digest(frame, number) for number, frame in enumerate(frames))
 
 
 @pytest.mark.costly
@@ -121,31 +122,51 @@ def whole_masked(integers, wide, masks):
         (2 * LARGE + 1, 2, 0.5, False),
     ],
 )
-def test_tag_file_and_upload_are_those_of_whole_arrays(tmp_path, size, count, clip_norm, has_exact):
+def test_an_upload_is_that_of_whole_arrays_and_a_restart_keeps_the_tag(tmp_path, size, count, clip_norm, has_exact):
     clients = [arrays_of_size(size, seed, has_exact=has_exact) for seed in range(count)]
     integers, wide = whole_integers(clients, clip_norm)
-    data = integers.tobytes() + wide
     given = input_of(*clients, rule=RULE.model_copy(update={"clip_norm": clip_norm}), is_host=count > 1)
-    tag = hmac.digest(derived(SECRET, "tag"), digest_of("input", CONTEXT, given.examples).encode() + data, "sha256")
+    tags = set()
     for attempt in (1, 2):
         party = a_party(tmp_path)
         session = party.accept(*announced(party, given, attempt))
-        header, _, stored = (tmp_path / "update").read_bytes().partition(b"\n")
-        assert session.ready.tag == tag.hex()
-        assert (stored == data, json.loads(header)["checksum"]) == (True, xxhash.xxh3_128_hexdigest(data))
-        assert bool(sent_by(session) == whole_masked(integers, wide, session.masks))
+        tags.add(session.ready.tag)
+        assert bool(sent_by(session) == whole_masked(integers, wide, session))
         given = a_party(tmp_path).folder.update(CONTEXT, None)  # as after a restart
+    assert len(tags) == 1
 
 
-def test_tag_file_and_upload_are_those_of_release_0_4_0(tmp_path):
+def test_a_tag_depends_on_the_secret_and_on_all_that_makes_the_integers(tmp_path):
+    def tag(arrays, secret=SECRET, **changes):
+        party = Party(10, IdentityKey(secret), PartyFolder(tmp_path, tmp_path / "update"), 3)
+        _, (_, ready, _) = announced(party, input_of(arrays, rule=RULE.model_copy(update=changes)))
+        return ready.tag
+
+    arrays = arrays_of_size(LARGE + 1, has_exact=True)
+    others = [arrays | {"b": np.append(arrays["b"][:-1], np.float32(1))}, arrays | {"exact": np.zeros(2)}]
+    tags = [
+        tag(arrays),
+        *map(tag, others),
+        tag(arrays, b"other"),
+        tag(arrays, clip_norm=1.0),
+        tag(arrays, scale_bits=29),
+    ]
+    assert len(set(tags)) == len(tags)
+    assert tag(arrays) == tags[0]
+
+
+def test_a_large_update_that_release_0_5_0_has_stored_keeps_its_tag_and_its_integers(tmp_path):
     values = (np.arange(LARGE + 3) % 1001 - 500).astype(np.float32) / 4096
-    given = input_of({"a": values[:5], "b": values[5:], "exact": np.array([1.5, -2.0])})
-    party = a_party(tmp_path)
-    session = party.accept(*announced(party, given))
-    masked = given.masked(Masks(added=(b"a" * 32, b"b" * 32), subtracted=(b"c" * 32,)), ())
-    assert session.ready.tag == "202e321f84e97f0026495d67e749d94182273909c77f330d6e69c4e57addde00"
-    assert xxhash.xxh3_128_hexdigest((tmp_path / "update").read_bytes()) == "1542502f6db48592b7f1c6a7646d0bc2"
-    assert xxhash.xxh3_128_hexdigest(masked) == "235a3f92398f98d2e959649900d741f4"
+    integers, wide = whole_integers([{"a": values[:5], "b": values[5:], "exact": np.array([1.5, -2.0])}], None)
+    data = integers.tobytes() + wide
+    header = {"context": CONTEXT, "terms": None, "examples": {0: EXAMPLES}, "form": "array", "spending": None}
+    header |= {"checksum": xxhash.xxh3_128_hexdigest(data), "wideBytes": len(wide)}
+    (tmp_path / "update").write_bytes(json.dumps(header).encode() + b"\n" + data)
+    for attempt in (1, 2):
+        party = a_party(tmp_path)
+        session = party.accept(*announced(party, party.folder.update(CONTEXT, None), attempt))
+        assert session.ready.tag == "202e321f84e97f0026495d67e749d94182273909c77f330d6e69c4e57addde00"
+        assert bool(sent_by(session) == whole_masked(integers, wide, session))
 
 
 @pytest.mark.parametrize("is_host", [False, True])
@@ -188,11 +209,15 @@ def test_a_party_allocates_blocks_and_a_host_one_accumulator(tmp_path, count):
             given = input_of(arrays, rule=rule, earlier=given, is_host=count > 1)
         for attempt in (1, 2):
             party = a_party(tmp_path)
-            assert party.accept(*announced(party, given, attempt)).file.body().size == 8 * LARGE_BYTES + 8
+            body = party.accept(*announced(party, given, attempt)).body().lazy()
+            for begin in range(0, body.size, 1 << 20):
+                body.read(begin, min(begin + (1 << 20), body.size))
+            del body
+            given.free()
             stored = a_party(tmp_path).folder.update(CONTEXT, None)
             assert fits(stored, rule)
     accumulator_bytes = 8 * LARGE_BYTES if count > 1 else 0
-    assert memory.peak < accumulator_bytes + 2 * LARGE_BYTES
+    assert memory.peak < accumulator_bytes + 2 * LARGE_BYTES + (KEPT_FRAMES << 20)
     assert memory.held < LARGE_BYTES / 4
 
 
@@ -217,29 +242,34 @@ def test_an_update_that_changes_after_its_tag_is_neither_stored_nor_masked(tmp_p
 
 
 DAMAGES = {
-    "has changed in its state folder": lambda file: file.write_bytes(file.read_bytes()[:-8] + bytes(8)),
-    "has been cut short": lambda file: file.write_bytes(file.read_bytes()[:-3]),
+    "has changed in its state folder": lambda file: file.write_bytes(
+        file.read_bytes()[:-2000] + bytes(8) + file.read_bytes()[-1992:]
+    ),
+    "has been cut short": lambda file: file.write_bytes(file.read_bytes()[:-2000]),
     "cannot be read": lambda file: file.unlink(),
 }
 
 
 @pytest.mark.parametrize("problem", DAMAGES)
 def test_a_mask_never_covers_a_damaged_copy_of_its_input(tmp_path, problem):
-    party, given = a_party(tmp_path), input_of(arrays_of_size(LARGE + 1))
+    party, given = a_party(tmp_path), input_of(arrays_of_size(2 * LARGE + 1))
     session = party.accept(*announced(party, given))
     first = sent_by(session)
-    session.file.discard()
+    given.free()
     assert bool(sent_by(session) == first)
     DAMAGES[problem](tmp_path / "update")
-    assert bool(sent_by(session) == first)
-    body = session.file.body()
-    session.file.discard()
-    with pytest.raises(InputLostError, match=problem):
-        session.file.body()
-    with pytest.raises(OSError, match="is gone"):
-        body.read(0, 8)
+    with pytest.raises(OSError, match=problem):
+        sent_by(session)
     assert not fits(given, RULE)
     assert a_party(tmp_path).folder.update(CONTEXT, None) is None
+
+
+def test_a_mask_never_covers_an_update_that_has_changed_in_memory(tmp_path):
+    party, arrays = a_party(tmp_path), arrays_of_size(LARGE + 1)
+    session = party.accept(*announced(party, input_of(arrays)))
+    arrays["b"][-1] += 1
+    with pytest.raises(OSError, match="has changed in memory"):
+        sent_by(session)
 
 
 @pytest.fixture
@@ -252,28 +282,11 @@ async def plain_digest(tmp_path):
     return view["record"]["digest"]
 
 
-@pytest.fixture
-def temporary_files(monkeypatch):
-    """The files of masked updates."""
-    files, create = [], tempfile.TemporaryFile
-
-    def recorded(**options):
-        files.append(create(**options))
-        return files[-1]
-
-    monkeypatch.setattr("fedjob_client._secure.masked_file.tempfile", SimpleNamespace(TemporaryFile=recorded))
-    return files
-
-
 @pytest.mark.costly
-@pytest.mark.parametrize("piece_bytes", [None, PIECE_BYTES])
-async def test_uploads_give_the_plain_digest_despite_a_damaged_file(
-    tmp_path, plain_digest, temporary_files, monkeypatch, piece_bytes
-):
+async def test_uploads_give_the_plain_digest_despite_damage_in_transit(tmp_path, plain_digest, monkeypatch):
     upload, bodies = Transfer.upload_masked, []
 
     async def damaging(self, target, body, **options):
-        self.piece_bytes = piece_bytes
         bodies.append(body)
         is_first = len(bodies) == 1
         sent = replace(body, read=lambda begin, end: bytes(end - begin)) if is_first else body
@@ -282,47 +295,23 @@ async def test_uploads_give_the_plain_digest_despite_a_damaged_file(
     monkeypatch.setattr(Transfer, "upload_masked", damaging)
     async with serving(tmp_path, model=MODEL) as server:
         assert (await server.commit(1))["digest"] == plain_digest
-        assert len(temporary_files) == 4
-        assert len({body.digest for body in bodies}) == 3
-        await all_closed(temporary_files)
+    assert (len(bodies), len({body.digest for body in bodies})) == (4, 3)
 
 
 @pytest.mark.costly
-@pytest.mark.parametrize(("code", "remedy"), [(errno.ENOSPC, "free some space"), (errno.EROFS, "make it writable")])
-async def test_a_disk_that_takes_no_masked_update_is_named(tmp_path, plain_digest, monkeypatch, caplog, code, remedy):
-    def refuse(**_):
-        raise OSError(code, os.strerror(code))
+async def test_an_update_lost_during_its_upload_ends_the_attempt(tmp_path, plain_digest, monkeypatch, caplog):
+    def lost(*_):
+        raise InputLostError("has changed in memory")
 
     async with serving(tmp_path, model=MODEL) as server:
         with monkeypatch.context() as patch:
-            patch.setattr("fedjob_client._secure.masked_file.tempfile", SimpleNamespace(TemporaryFile=refuse))
             await server.open()
-            await server.mask((await server.train())["roster"], 0)
+            roster = (await server.train())["roster"]
+            patch.setattr(Summand, "add_sums", lost)
+            await server.mask(roster, 0)
             await server.view("Abandoned")
-        assert f"cannot take the masked update of 3,360,080 bytes: {os.strerror(code)}; {remedy}" in caplog.text
+        assert "update has changed in memory; the next attempt trains again" in caplog.text
         assert (await server.commit(1, attempt=2))["digest"] == plain_digest
-
-
-async def test_the_file_of_an_unfinished_upload_goes_with_its_round(tmp_path, temporary_files, monkeypatch):
-    tries = []
-
-    async def unreachable(*_, **__):
-        tries.append(None)
-        raise TransferError("no connection", retryable=True)
-
-    monkeypatch.setattr(Transfer, "upload_masked", unreachable)
-    async with serving(tmp_path, model=MODEL) as server:
-        await server.open()
-        await server.mask((await server.train())["roster"], 0)
-        await async_wait_until(lambda: len(tries) > 1, "the upload is repeated")
-        assert [file.closed for file in temporary_files] == [False]
-        later = server.task(0) | {"round": 2, "seeds": {0: training_seed(seed=0, round_number=2, index=0)}}
-        assert "code" not in (answer := await server.members[0].call("POST", "/v1/steps", later)), answer
-        await all_closed(temporary_files)
-
-
-async def all_closed(files):
-    await async_wait_until(lambda: all(file.closed for file in files), "the files of masked updates are gone")
 
 
 @pytest.mark.parametrize("size", [101, LARGE + BLOCK + 1])
@@ -353,4 +342,4 @@ def test_a_pod_can_read_its_stored_update_only_with_the_secret_of_its_job(tmp_pa
 def test_an_update_that_was_stored_without_encryption_is_still_read(tmp_path):
     given = input_of(arrays_of_size(101))
     PartyFolder(tmp_path, tmp_path / "update").keep_update(given)
-    assert PartyFolder(tmp_path, tmp_path / "update", SECRET).update(CONTEXT, None).data == given.data
+    assert parts_of(PartyFolder(tmp_path, tmp_path / "update", SECRET).update(CONTEXT, None)) == parts_of(given)

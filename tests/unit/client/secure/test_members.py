@@ -256,7 +256,7 @@ def test_the_largest_value_fits_and_the_next_does_not(sign):
         return total.input()
 
     given = input_of(most)
-    assert np.frombuffer(given.data, "<i8")[-1] == sign * SUM_LIMIT // 4
+    assert np.frombuffer(b"".join(given.blocks()), "<i8")[-1] == sign * SUM_LIMIT // 4
     assert fits(given, rule)
     assert not fits(given, rule.model_copy(update={"participants": 5}))
     with pytest.raises(TooLargeError, match="tensor 'wide'"):

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from fedjob_protocol._messages.client_api import NON_FINITE_METRICS, EvaluationView
 from fedjob_protocol._numerics.sums import added
-from fedjob_protocol._privacy.masked_arrays import BLOCK_ELEMENTS, apply_masks
+from fedjob_protocol._privacy.masked_arrays import BLOCK_BYTES, apply_masks
 from fedjob_protocol._privacy.masks import Masks, masked_wide, party_masks, wide_bytes, wide_sum
 from fedjob_protocol._privacy.secure_api import Ready
 from fedjob_protocol._statistics.metric_sums import metric_figures, metric_layout, metric_totals, own_names
@@ -40,7 +40,7 @@ def expected(values, width):
 
 
 def test_a_mask_continues_across_blocks_and_arrays():
-    values = np.arange(-5, 2 * BLOCK_ELEMENTS, dtype=np.int64)
+    values = np.arange(-5, 2 * BLOCK_BYTES // 8, dtype=np.int64)
     masked = values.copy()
     apply_masks([masked[:3], masked[3:]], Masks(added=(ADDED,), subtracted=(SUBTRACTED,)))
     assert masked.tobytes() == expected(values.tolist(), 8)

@@ -20,6 +20,7 @@ from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.quantization import in_pieces, is_narrow, weighted_pieces
 from fedjob_protocol._numerics.rounded_update import Rounding
 from fedjob_protocol._numerics.tensors import DType, Header
+from fedjob_protocol._privacy.masked_arrays import MaskedForm
 from fedjob_protocol._steps.lazy_arrays import Tensors
 
 
@@ -69,9 +70,10 @@ class VerifiedSum:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MaskedUpload:
-    """A masked input of the right length. Nothing else can be verified."""
+    """A masked input with the right length and checksums. Nothing else can be verified."""
 
     staged: Sink
+    form: MaskedForm
 
 
 def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[int, Values]]:

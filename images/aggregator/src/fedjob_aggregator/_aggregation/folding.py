@@ -1,8 +1,7 @@
 """Add the updates of a round to exact sums, for strategies that start from the mean.
 
 To fold an update is to add ``weight * round(value * 2**scale_bits)`` to a 64-bit sum for each value. A host uploads
-such sums itself. A party of secure aggregation uploads them under masks: those that it shares with others cancel in the
-total, and its self mask is removed with a seed that it reveals afterwards.
+such sums itself. A party of secure aggregation uploads them under masks, which `unmasking` removes.
 
 Only the aggregator's writer calls this, one step at a time. Besides the sums it needs a few blocks of memory, whatever
 the size of the model.
@@ -10,7 +9,7 @@ the size of the model.
 
 import math
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
@@ -18,20 +17,13 @@ from typing import Final
 import numpy as np
 
 from fedjob_aggregator._aggregation.accumulator import KernelChoice
-from fedjob_aggregator._aggregation.elements import (
-    MaskedUpload,
-    VerifiedSum,
-    VerifiedUpload,
-    pieces,
-)
+from fedjob_aggregator._aggregation.elements import VerifiedSum, VerifiedUpload, pieces
 from fedjob_aggregator._aggregation.noising import add_noise
-from fedjob_aggregator._storage.staging import Sink
 from fedjob_protocol._messages.partial_sums import SUM_BYTES, SUM_TYPE
-from fedjob_protocol._numerics.accumulator import Accumulator
+from fedjob_protocol._numerics.accumulator import Accumulator, Sums
 from fedjob_protocol._numerics.array_types import Floats, Values
 from fedjob_protocol._numerics.clipping import clipping, fold_scaled
 from fedjob_protocol._numerics.tensors import TensorSchema
-from fedjob_protocol._privacy.masked_arrays import unmask_array
 from fedjob_protocol._privacy.settings import Differential
 from fedjob_protocol._steps.lazy_arrays import flat_begins
 from fedjob_protocol.aggregator_api import Judgement, Verdict
@@ -55,19 +47,16 @@ class WeightedSums:
         self._thread_count = min(MAX_FOLDERS, os.cpu_count() or 1)
         self._threads = ThreadPoolExecutor(max_workers=self._thread_count, thread_name_prefix="fold")
         self._clip_norm: float | None = None
-        self._scale_bits = 0
+        self.scale_bits = 0
         self._weight = 0
         self._noise: Differential | None = None
-        self._check = np.zeros(1, dtype=np.int64)
-        """The sum of the masked inputs' last elements. Each is a masked zero, so it shows whether the masks cancel."""
 
     def reset(self, scale_bits: int, clip_norm: float | None, noise: Differential | None) -> None:
         """Begin an attempt without updates. ``noise`` is differential privacy for clients."""
         self._noise = noise
-        self._check = np.zeros(1, dtype=np.int64)
         self._accumulator.reset()  # touches the memory now, while clients train, not when an update is folded
         self._clip_norm = clip_norm
-        self._scale_bits = scale_bits
+        self.scale_bits = scale_bits
         self._weight = 0
         self.judgements = []
 
@@ -79,7 +68,7 @@ class WeightedSums:
         """
         self._weight += weight
         if upload.rounding and upload.rounding.grids.is_shared:
-            terms = {"weight": weight, "scale_bits": self._scale_bits}
+            terms = {"weight": weight, "scale_bits": self.scale_bits}
             upload.rounding.fold(
                 self._accumulator, self._kernels.current, upload.read_data, limit=upload.limit, **terms
             )
@@ -87,7 +76,7 @@ class WeightedSums:
         fold = partial(
             self._accumulator.fold,
             self._kernels.current,
-            scale_bits=self._scale_bits,
+            scale_bits=self.scale_bits,
             weight=weight,
             limit=upload.limit,  # larger values could overflow 64 bits, and are added as Python integers
         )
@@ -109,39 +98,29 @@ class WeightedSums:
         Raises:
             OSError: It cannot be read again; the attempt is lost.
         """
-        self._add_integers(upload.staged)
+        begin = 0
+        for block in upload.staged.blocks(0, SUM_BYTES * self.schema.elements):
+            sums = np.frombuffer(block, dtype=SUM_TYPE)
+            self._accumulator.add(begin, sums)
+            begin += sums.size
         for entry in upload.entries:
             self._note_clipped(entry.client, entry.clipped_norm)
         self._weight += weight
 
-    def add_masked(self, upload: MaskedUpload) -> None:
-        """Add the masked input of a party.
+    @property
+    def integers(self) -> Sums:
+        """The sums themselves, to which masked inputs are added in place."""
+        return self._accumulator.sums
 
-        Raises:
-            OSError: It cannot be read again; the attempt is lost.
-        """
-        self._add_integers(upload.staged)
-        end = SUM_BYTES * (self.schema.elements + 1)
-        for block in upload.staged.blocks(end - SUM_BYTES, end):
-            self._check += np.frombuffer(block, dtype=SUM_TYPE)
-
-    def unmask(self, seeds: Sequence[str], *, weight: int) -> None:
-        """Remove the self masks, once; ``weight`` is that of all updates. Raises `MasksError`."""
-        unmask_array(self._accumulator.sums, self._check, seeds)
-        self._weight = weight
+    def add_weight(self, weight: int) -> None:
+        """Count the weight of all masked updates."""
+        self._weight += weight
 
     def add_noise(self, clients: int) -> None:
         """Add the attempt's noise, if it has any, once. The mean is then that of a fixed number of clients."""
         if self._noise is not None:
-            add_noise(self._accumulator.sums, self._noise, self._scale_bits)
+            add_noise(self._accumulator.sums, self._noise, self.scale_bits)
             self._weight = clients
-
-    def _add_integers(self, staged: Sink) -> None:
-        begin = 0
-        for block in staged.blocks(0, SUM_BYTES * self.schema.elements):
-            sums = np.frombuffer(block, dtype=SUM_TYPE)
-            self._accumulator.add(begin, sums)
-            begin += sums.size
 
     def _note_clipped(self, client: int, norm: float | None) -> None:
         """Record that the strategy's ``clipNorm`` has scaled an update down. ``norm`` is ``None`` unless clipped.
@@ -164,7 +143,7 @@ class WeightedSums:
 
     def mean(self, begin: int, count: int) -> Floats:
         """Return the mean of some consecutive elements."""
-        return self._accumulator.quotients(begin, count, total_weight=self._weight, scale_bits=self._scale_bits)
+        return self._accumulator.quotients(begin, count, total_weight=self._weight, scale_bits=self.scale_bits)
 
     def stop(self) -> None:
         """Free everything."""

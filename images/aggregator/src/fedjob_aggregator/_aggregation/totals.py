@@ -15,22 +15,13 @@ import numpy as np
 from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator._aggregation.folding import WeightedSums
 from fedjob_aggregator._aggregation.spooling import Spool
-from fedjob_protocol._messages.partial_sums import SUM_BYTES
+from fedjob_aggregator._aggregation.unmasking import MaskedTotal
 from fedjob_protocol._numerics.tensors import Array, DType
-from fedjob_protocol._privacy.masks import WIDE_BYTES, MasksError, second_key, unmasked_wide, wide_sum
+from fedjob_protocol._privacy.masks import MasksError
 from fedjob_protocol._steps.exact_sums import ExactSums
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol.aggregator_api import Judgement
 from fedjob_protocol.algorithms import UPDATE, AlgorithmError, Totals
-
-
-def masked_bytes(layout: Layout) -> tuple[int, int]:
-    """Return the lengths of a masked input's weighted and exact parts. Each ends with a check value, unless empty."""
-    weighted = layout.weighted.elements
-    exact = layout.exact.elements
-    weighted_bytes = SUM_BYTES * (weighted + 1) if weighted else 0
-    exact_bytes = WIDE_BYTES * (exact + 1) if exact else 0
-    return weighted_bytes, exact_bytes
 
 
 def exact_tensors(upload: VerifiedUpload) -> dict[str, Array]:
@@ -54,8 +45,7 @@ class AttemptTotals:
         self.layout = layout
         self.updates = updates
         self._exact = ExactSums(layout.exact, () if layout.keeps_updates else layout.per_site)
-        self._masked = b""
-        """The sum of the masked inputs' exact parts, as *wide* integers of `WIDE_BYTES` each."""
+        self._masked: MaskedTotal | None = None
         self._is_final: bool | None = False
         """Whether the sums are unmasked and have their noise; ``None`` if that has failed halfway."""
 
@@ -76,12 +66,9 @@ class AttemptTotals:
 
     def add_masked(self, upload: MaskedUpload) -> None:
         """Add the masked input of a party."""
-        weighted_bytes, exact_bytes = masked_bytes(self.layout)
-        if weighted_bytes:
-            self._sums.add_masked(upload)
-        if exact_bytes:
-            data = b"".join(map(bytes, upload.staged.blocks(weighted_bytes, weighted_bytes + exact_bytes)))
-            self._masked = wide_sum(self._masked, data) if self._masked else data
+        if self._masked is None:
+            self._masked = MaskedTotal(self.layout, upload.form, self._sums.integers)
+        self._masked.add(upload.staged)
 
     def finalise(self, seeds: Sequence[str] | None, *, weight: int, clients_per_round: int) -> None:
         """Remove the masks and add the noise, once: a commit may be tried again. Raises `AlgorithmError`."""
@@ -100,12 +87,11 @@ class AttemptTotals:
 
     def unmask(self, seeds: Sequence[str], weight: int) -> None:
         """Remove the self masks. Raises `MasksError`."""
-        if self.layout.weighted.elements:
-            self._sums.unmask(seeds, weight=weight)
-            # The exact part then has masks from derived seeds, so that no mask is used twice.
-            seeds = [second_key(bytes.fromhex(seed)).hex() for seed in seeds]
-        if self._masked:
-            self._exact.add_integers(unmasked_wide(self._masked, seeds))
+        assert self._masked is not None
+        if exact := self._masked.unmask(seeds, self._sums.scale_bits):
+            self._exact.add_integers(exact)
+        self._sums.add_weight(weight)
+        self._masked = None
 
     def read(self, weights: Mapping[int, int], num_clients: int) -> Totals:
         """Return the totals for the algorithm."""

@@ -11,6 +11,7 @@ list of peers, its trainer and its data settings. A site's *rule* is ``require.s
 of its peers.
 
 `party` and `rosters` have the rules, and `folder` the files that enforce them across restarts. `masked_upload`,
-`masked_reply` and `query_masks` apply them to rounds, statistics and queries. `large_data` and `masked_file` keep the
-integers of a large model out of memory. This folder may import `_tasks` and the layers below it. Start with `party`.
+`masked_reply` and `query_masks` apply them to rounds, statistics and queries. `summand` and `large_data` keep an
+update in its own type, and `masked_body` masks it during its upload. This folder may import `_tasks` and the layers
+below it. Start with `party`.
 """

@@ -5,7 +5,7 @@
   could compute D. The file has a line for each, such as ``Update 3 sha256:...``, which is on the disk before the party
   reveals anything.
 - Its last update, since a later attempt needs the same bits to match the seal. That file is a line of JSON, followed
-  by the integers. A large update is read from there instead of from memory. It is deleted when the job ends.
+  by the update in its own type, the wide integers, and the plan (`summand`). It is deleted when the job ends.
 
 A pod cannot tell the deletion of its job from a restart, and its claim may be kept. So it encrypts its update under a
 secret that is deleted with the job.
@@ -17,7 +17,7 @@ import errno
 import os
 import re
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cached_property, partial
 from itertools import chain
 from pathlib import Path
@@ -29,7 +29,8 @@ from filelock import FileLock
 from pydantic import Field, ValidationError
 
 from fedjob_client._secure.inputs import Input
-from fedjob_client._secure.large_data import BLOCK_BYTES, LARGE_BYTES, InputLostError, LargeData
+from fedjob_client._secure.large_data import InputLostError, LargeData
+from fedjob_client._secure.summand import Summand
 from fedjob_client.errors import ClientError, SettingsError
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.identities import derived
@@ -58,9 +59,10 @@ class _UpdateHeader(Message):
     spending: Spending | None
     checksum: str
     wide_bytes: int = 0
+    plan_bytes: int = 0
     reports: dict[int, TrainingReport] = Field(default={})
     salt: str | None = None
-    """Set if the integers are encrypted. It gives each file a key of its own."""
+    """Set if the update is encrypted. It gives each file a key of its own."""
 
 
 def kept_secret(folder: Path) -> bytes:
@@ -105,11 +107,6 @@ class PartyFolder:
         self._kept_context: str | None = None
         """The context of the update in the file, if this process has written it."""
 
-    @property
-    def scratch(self) -> Path:
-        """The folder for temporary files. It exists once an update is stored."""
-        return self._update_file.parent
-
     def check_seal(self, purpose: str, number: int, seal: str) -> None:
         """Raise `SealError` if this party has revealed under another seal."""
         earlier = self._seals.get(f"{purpose} {number}")
@@ -137,14 +134,16 @@ class PartyFolder:
         """Make the input of a training durable, since another training might give other bits."""
         salt = secrets.token_hex(16) if self._secret else None
         key = self._key(salt)
+        array = given.array
         header = _UpdateHeader(
             context=given.context,
             terms=given.terms,
             examples=dict(given.examples),
             form=given.form,
             spending=given.spending,
-            checksum=_checksum(given.data, key),
-            wide_bytes=given.wide_bytes,
+            checksum=_checksum(array.data if array else None, given.tail, key),
+            wide_bytes=len(given.data) if array else 0,
+            plan_bytes=len(array.encoded_plan) if array else 0,
             reports=dict(given.reports),
             salt=salt,
         )
@@ -152,12 +151,12 @@ class PartyFolder:
         self._kept_context = None  # after an error, the file may have either input
         write_durably(self._update_file, chain([memoryview(first_line)], map(_cipher(key), given.blocks())))
         self._kept_context = given.context
-        if isinstance(given.data, LargeData):
-            given.data.read_from(partial(_stored_blocks, self._update_file, len(first_line), given.array_bytes, key))
+        if array is not None:
+            array.data.stored = partial(_stored_bytes, self._update_file, len(first_line), key)
 
     def delete_update(self) -> None:
         """Delete the stored input, and a part of one that a crash has left."""
-        for file in self.scratch.glob(f"{self._update_file.name}*"):
+        for file in self._update_file.parent.glob(f"{self._update_file.name}*"):
             file.unlink(missing_ok=True)
 
     def may_have(self, context: str) -> bool:
@@ -171,36 +170,35 @@ class PartyFolder:
                 header = _UpdateHeader.model_validate_json(stream.readline())
                 if (header.context, header.terms) != (context, terms):
                     return None
-                data = self._data_after(header, stream)
-            if _checksum(data, self._key(header.salt)) != header.checksum:
+                data, tail = self._data_after(header, stream)
+            if _checksum(data, tail, self._key(header.salt)) != header.checksum:
                 return None
         except (OSError, ValidationError, InputLostError):
             return None
+        wide_end = len(tail) - header.plan_bytes
         return Input(
             context=context,
             terms=terms,
             examples=header.examples,
             form=header.form,
-            data=data,
+            data=tail[:wide_end],
+            array=Summand.restored(data, tail[wide_end:]) if data else None,
             spending=header.spending,
-            wide_bytes=header.wide_bytes,
             reports=header.reports,
         )
 
     def _key(self, salt: str | None) -> bytes | None:
         return derived(self._secret, f"update/{salt}") if salt else None
 
-    def _data_after(self, header: _UpdateHeader, stream: BinaryIO) -> bytes | LargeData:
-        """Return the rest of the update's file. Large integers stay on disk."""
-        key = self._key(header.salt)
+    def _data_after(self, header: _UpdateHeader, stream: BinaryIO) -> tuple[LargeData | None, bytes]:
+        """Return the rest of the update's file: its array, which stays on disk, and its `Input.tail`."""
         begin = stream.tell()
-        array_bytes = os.fstat(stream.fileno()).st_size - begin - header.wide_bytes
-        if header.form != "array" or array_bytes <= LARGE_BYTES:
-            return bytes(_cipher(key)(memoryview(stream.read())))
-        stored = partial(_stored_blocks, self._update_file, begin, array_bytes, key)
-        stream.seek(begin + array_bytes)
-        wide = _cipher(key, array_bytes)(memoryview(stream.read()))
-        return LargeData(stored, array_bytes, bytes(wide), is_stored=True)
+        size = os.fstat(stream.fileno()).st_size - begin
+        read = partial(_stored_bytes, self._update_file, begin, self._key(header.salt))
+        if header.form != "array":
+            return None, read(0, size)
+        array_bytes = max(size - header.wide_bytes - header.plan_bytes, 0)
+        return LargeData(array_bytes, stored=read), read(array_bytes, size)
 
     @cached_property
     def _seals(self) -> dict[str, str]:
@@ -221,9 +219,11 @@ class PartyFolder:
         return seals
 
 
-def _checksum(data: bytes | LargeData, key: bytes | None) -> str:
+def _checksum(data: LargeData | None, tail: bytes, key: bytes | None) -> str:
     """Return the checksum of an update. Without the key of an encrypted one, it confirms no guess."""
-    plain = data.checksum() if isinstance(data, LargeData) else xxhash.xxh3_128_hexdigest(data)
+    hasher = data.hasher() if data else xxhash.xxh3_128()
+    hasher.update(tail)
+    plain = hasher.hexdigest()
     return derived(key, plain).hex() if key else plain
 
 
@@ -237,17 +237,14 @@ def _cipher(key: bytes | None, offset: int = 0) -> Callable[[memoryview], memory
     return lambda block: memoryview(stream.update(block))
 
 
-def _stored_blocks(file: Path, begin: int, size: int, key: bytes | None) -> Iterator[memoryview]:
-    """Yield a range of a file. It is open only meanwhile, since Windows cannot replace an open file."""
-    decrypted = _cipher(key)
+def _stored_bytes(file: Path, offset: int, key: bytes | None, begin: int, end: int) -> bytes:
+    """Return a range of the update at an offset. The file is open only meanwhile: Windows cannot replace it if open."""
     try:
         with file.open("rb") as stream:
-            stream.seek(begin)
-            for offset in range(0, size, BLOCK_BYTES):
-                wanted = min(BLOCK_BYTES, size - offset)
-                block = stream.read(wanted)
-                if len(block) != wanted:
-                    raise InputLostError("has been cut short in its state folder")
-                yield decrypted(memoryview(block))
+            stream.seek(offset + begin)
+            data = stream.read(end - begin)
     except OSError as error:
         raise InputLostError(f"cannot be read from its state folder: {error.strerror}") from error
+    if len(data) != end - begin:
+        raise InputLostError("has been cut short in its state folder")
+    return bytes(_cipher(key, begin)(memoryview(data))) if key else data

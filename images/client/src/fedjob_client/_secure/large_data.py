@@ -1,28 +1,28 @@
-"""The integers of a large input, which are produced block by block whenever they are needed.
+"""The bytes of a party's update, which are read from memory as long as they are there, and otherwise from its file.
 
-They take twice the memory of the update, so a party with one client never holds them. Their *source* computes them from
-the update until the party has stored them, and reads that file from then on.
-
-A party reads its input several times: to sign its tag, to store it, and to mask it. Each pass ends by comparing a
-checksum with that of the first. So use the result of a pass only once that pass has ended without an error.
+A party reads them several times: to sign their tag, to store them, and to mask them. The first pass notes a checksum of
+each block, and every later read is verified against these. So a read gives the bytes that were announced, or fails.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import Final, NoReturn, TypeAlias
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeAlias
 
 import xxhash
 
+from fedjob_client._training.encoding import range_reader
 from fedjob_client.errors import ClientError
 from fedjob_protocol._codes.reasons import Reason
-from fedjob_protocol._numerics.accumulator import Accumulator
 
 LARGE_BYTES: Final = 2 << 20
-"""Up to this size, the integers of 64 bits are simply kept in memory."""
-BLOCK_BYTES: Final = 256 << 10
-"""A block stays in the CPU's cache from its source to its destination."""
+"""Up to this size, the bytes are never freed."""
+PASS_BYTES: Final = 256 << 10
+"""So many bytes stay in the CPU's cache from their source to their destination."""
+BLOCK_BYTES: Final = 32 << 10
+"""The bytes that share a checksum. Every read is widened to whole blocks."""
+_CHECKSUM_BYTES: Final = 16
 
-Source: TypeAlias = Callable[[], Iterable[memoryview]]
-"""Yields the integers of 64 bits, in blocks of whole values."""
+Source: TypeAlias = Callable[[int, int], bytes]
+"""Returns a copy of the bytes between two offsets, or raises `InputLostError`."""
 
 
 class InputLostError(ClientError):
@@ -35,75 +35,68 @@ class InputLostError(ClientError):
 
 
 class LargeData:
-    """``array_bytes`` of integers from a source, followed by the ``wide`` ones. `len` covers both.
+    """Bytes in memory, on disk, or both. All that reads them raises `InputLostError`."""
 
-    ``memory`` is the accumulator that the source reads, if it reads one.
-    """
+    def __init__(self, size: int, *, in_memory: Source | None = None, stored: Source | None = None) -> None:
+        self.size = size
+        self.stored = stored
+        """Reads the copy on disk, once there is one."""
+        self._in_memory = in_memory
+        self._checksums: bytes | None = None
+        self._hasher = xxhash.xxh3_128()
+        """The hash of all bytes, after the first pass."""
 
-    def __init__(
-        self,
-        source: Source,
-        array_bytes: int,
-        wide: bytes,
-        *,
-        memory: Accumulator | None = None,
-        is_stored: bool = False,
-    ) -> None:
-        self.wide = wide
-        self._memory = memory
-        self._source = source
-        self._array_bytes = array_bytes
-        self._checksum: str | None = None
-        self._is_stored = is_stored
+    @classmethod
+    def of(cls, blocks: Sequence[memoryview]) -> "LargeData":
+        """Return the bytes of some blocks of memory, without a copy."""
+        read = range_reader(blocks)
+        return cls(sum(map(len, blocks)), in_memory=lambda begin, end: b"".join(read(begin, end)))
 
-    def __len__(self) -> int:
-        return self._array_bytes + len(self.wide)
-
-    def array_blocks(self) -> Iterator[memoryview]:
-        """Yield the integers of 64 bits. Raises `InputLostError`, perhaps only after the last block."""
-        hasher = xxhash.xxh3_128()
-        for block in self._source():
-            hasher.update(block)
-            yield block
-        hasher.update(self.wide)
-        if self._checksum is None:
-            self._checksum = hasher.hexdigest()
-        if hasher.hexdigest() != self._checksum:
-            where = "in its state folder" if self._is_stored else "in memory"
+    def read(self, begin: int, end: int) -> memoryview:
+        """Return the bytes between two offsets. After the first pass, any thread may call this."""
+        in_memory = self._in_memory
+        source = in_memory or self.stored
+        if source is None:
+            raise InputLostError("is no longer in memory")
+        if self._checksums is None:
+            return memoryview(source(begin, end))
+        first = begin // BLOCK_BYTES
+        last = -(-end // BLOCK_BYTES)  # rounded up
+        offset = first * BLOCK_BYTES
+        data = memoryview(source(offset, min(last * BLOCK_BYTES, self.size)))
+        if _checksums_of(data) != self._checksums[first * _CHECKSUM_BYTES : last * _CHECKSUM_BYTES]:
+            where = "in memory" if in_memory else "in its state folder"
             raise InputLostError(f"has changed {where} since it was announced")
+        return data[begin - offset : end - offset]
 
-    def checksum(self) -> str:
-        """Return the XXH3-128 of all bytes, from the first pass. Raises `InputLostError`."""
-        if self._checksum is None:
-            for _block in self.array_blocks():
+    def blocks(self) -> Iterator[memoryview]:
+        """Make a pass over all bytes."""
+        is_first = self._checksums is None
+        hasher = xxhash.xxh3_128()
+        checksums = []
+        for begin in range(0, self.size, PASS_BYTES):
+            data = self.read(begin, min(begin + PASS_BYTES, self.size))
+            if is_first:
+                hasher.update(data)
+                checksums.append(_checksums_of(data))
+            yield data
+        if is_first:
+            self._hasher = hasher
+            self._checksums = b"".join(checksums)
+
+    def hasher(self) -> xxhash.xxh3_128:
+        """Return a hash that has taken all bytes, from the first pass."""
+        if self._checksums is None:
+            for _block in self.blocks():
                 pass
-        assert self._checksum is not None
-        return self._checksum
-
-    def read_from(self, stored: Source) -> None:
-        """Use a copy on disk from now on, which frees the memory of the earlier source."""
-        self._source = stored
-        self._memory = None
-        self._is_stored = True
+        return self._hasher.copy()
 
     def free(self) -> None:
-        """Give up a source in memory, even if this object is still referred to."""
-        self._memory = None
-        if not self._is_stored:
-            self._source = _freed
-
-    def take_memory(self) -> Accumulator | None:
-        """Hand the accumulator over, if there is one, so that a sum can grow in place. This object is then freed."""
-        memory = self._memory
-        if memory is not None:
-            self.free()
-        return memory
+        """Give up large bytes in memory, even if this object is still referred to."""
+        if self.size > LARGE_BYTES:
+            self._in_memory = None
 
 
-def blocks_in(data: memoryview) -> Iterator[memoryview]:
-    """Yield bytes in memory as blocks, without copies."""
-    return (data[begin : begin + BLOCK_BYTES] for begin in range(0, len(data), BLOCK_BYTES))
-
-
-def _freed() -> NoReturn:
-    raise InputLostError("is no longer in memory")
+def _checksums_of(data: memoryview) -> bytes:
+    begins = range(0, len(data), BLOCK_BYTES)
+    return b"".join(xxhash.xxh3_128_digest(data[begin : begin + BLOCK_BYTES]) for begin in begins)

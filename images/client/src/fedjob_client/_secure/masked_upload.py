@@ -19,13 +19,11 @@ from typing_extensions import override
 
 from fedjob_client._differential.records import proof_of
 from fedjob_client._policy.outgoing import Outgoing
-from fedjob_client._secure.folder import remedy_for_folder
 from fedjob_client._secure.handshake import Handshake, proof_of_sum
 from fedjob_client._secure.inputs import Input
-from fedjob_client._secure.large_data import InputLostError
+from fedjob_client._secure.large_data import LARGE_BYTES, InputLostError
 from fedjob_client._secure.party import Session
 from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
-from fedjob_client._tasks.delivery.interface import now
 from fedjob_client._tasks.delivery.uploads import ToAggregator
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.metrics import MetricsRecorder
@@ -81,10 +79,7 @@ class MaskedUpload(ToAggregator):
     @override
     def drop_delivered(self) -> None:
         if self._input is not None:
-            self._input.free()  # it is still in memory if no roster has come
-        if self._session is not None and self._session.file is not None:  # left by an upload that has not ended
-            # Not awaited, and in a thread, since it waits for a write that is still running.
-            _ = asyncio.get_running_loop().run_in_executor(None, self._session.file.discard)
+            self._input.free()
 
     def has_roster(self, session: Session, term: int) -> bool:
         """Return whether this roster has already come from the operator of this term, so that a request repeats it."""
@@ -100,7 +95,7 @@ class MaskedUpload(ToAggregator):
     @override
     async def _reuse(self, task: StepTask, clients: list[int]) -> None:
         assert task.sum_rule is not None
-        kept = await self._current_input()
+        kept = self._current_input()
         if kept is None:
             kept = await self._stored_input(task)
         if kept is not None and not kept.examples.keys() <= set(clients):  # a client cannot be taken out of a sum
@@ -129,10 +124,10 @@ class MaskedUpload(ToAggregator):
         included = self._input.examples if self._input else {}
         self._missing = dict.fromkeys(client for client in clients if client not in included)
 
-    async def _current_input(self) -> Input | None:
+    def _current_input(self) -> Input | None:
         """Turn the running sum, if there is one, into the input, and return the input."""
         if self._sum is not None:
-            self._input = await computed(self._sum.input, self._sum.size)
+            self._input = self._sum.input()
             self._sum = None
         return self._input
 
@@ -175,34 +170,25 @@ class MaskedUpload(ToAggregator):
         self._is_sent = True
 
     async def _upload(self, session: Session, seconds: float) -> None:
-        """Send the masked input: a small one from memory, and a large one from its file."""
+        """Send the masked input, and then free its memory: another attempt can read the stored one."""
         about = replace(self._about, privacy=proof_of_sum(session))
-        file = session.file
-        if file is None:
-            mask_bytes = len(session.input.data) * len(session.roster)
-            masked = await computed(session.masked, size=mask_bytes)  # in a thread, unless that is little
+        body = session.body()
+        try:
+            # A small body is made at once, so the audit log gets the digest of its bytes instead of a name.
+            is_small = body.size <= LARGE_BYTES
+            masked = await computed(body.whole, body.size * len(session.roster)) if is_small else body.lazy()
             await self._transfer.upload_masked(self._target(), masked, seconds=seconds, about=about)
-            return
-        gives_up_at = now() + seconds
-        try:
-            body = await asyncio.to_thread(file.body)
-        except OSError as error:
-            problem = f"the party's state folder cannot take the masked update of {len(session.input.data):,} bytes"
-            raise TransferError(f"{problem}: {error.strerror}; {remedy_for_folder(error)}", retryable=False) from error
-        try:
-            await self._transfer.upload_masked(self._target(), body, seconds=gives_up_at - now(), about=about)
-        except TransferError as error:
-            may_be_damaged = error.code == ErrorCode.DIGEST_MISMATCH
-            if may_be_damaged or not error.retryable:
-                await asyncio.to_thread(file.discard)
+        except (TransferError, OSError):
+            if body.loss is not None:
+                raise body.loss from None
             raise
-        await asyncio.to_thread(file.discard)
+        session.input.free()
 
     async def _announce(self, seconds: float) -> None:
         """Send the party's signed statement, with the reports of its trainings."""
         task = self.task
         target = self._target()
-        party_input = await self._current_input()
+        party_input = self._current_input()
         assert party_input is not None
         assert task.sum_name is not None
         assert task.sum_url is not None

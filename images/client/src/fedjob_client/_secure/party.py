@@ -17,15 +17,13 @@ per purpose and round, so two sums that can be read share no honest party.
 
 import secrets
 from dataclasses import dataclass, field
-from functools import partial
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedjob_client._policy.policy import SecureRule
 from fedjob_client._secure.folder import PartyFolder, SealError
 from fedjob_client._secure.inputs import Input
-from fedjob_client._secure.large_data import LargeData
-from fedjob_client._secure.masked_file import MaskedFile
+from fedjob_client._secure.masked_body import MaskedBody
 from fedjob_client._secure.rosters import check_roster, check_rule, compare_code, signed_code
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
@@ -51,13 +49,18 @@ class Session:
     """Names of the parties that the site's rule lists, and that are in the roster."""
     code: dict[str, list[str]] = field(default_factory=dict)
     """The listed sites, by whether they run the ``same`` code as this one or ``other`` code."""
-    file: MaskedFile | None = None
-    """Takes the place of `masked` for a large update, once there is a roster."""
+
+    def body(self) -> MaskedBody:
+        """Return the masked input to a round, once there is a roster."""
+        assert self.masks is not None
+        return MaskedBody(self.input, self.masks, self.roster, self.ready.party)
 
     def masked(self) -> memoryview:
-        """Return the masked input, once there is a roster."""
+        """Return the masked input for an answer to the operator, once there is a roster."""
         assert self.masks is not None
-        return self.input.masked(self.masks, self.roster)
+        if self.input.array is None:
+            return self.input.masked(self.masks, self.roster)
+        return self.body().whole()
 
 
 class Party:
@@ -85,8 +88,6 @@ class Party:
         """Begin an attempt with fresh keys, unless it has begun with this input; return the signed statement."""
         session = self._session
         if session is None or session.name != name or session.input is not given:
-            if session is not None and session.file is not None:
-                session.file.discard()  # the folder needs its room to replace the stored update
             session = self._new_session(name, given)
             self._session = session
         return session.ready
@@ -95,7 +96,9 @@ class Party:
         key = X25519PrivateKey.generate()
         # The tag ties the seal to this input. It is keyed, so the server cannot test guesses against it.
         description = digest_of("input", party_input.context, party_input.examples)
-        tag = self.identity.tag(description, party_input.blocks())
+        has_plan = party_input.array is not None and party_input.array.encoded_plan
+        tag_of = self.identity.fast_tag if has_plan else self.identity.tag
+        tag = tag_of(description, party_input.blocks())
         unsigned = Ready(
             context=party_input.context,
             terms=party_input.terms,
@@ -135,8 +138,6 @@ class Party:
         if name.purpose is Purpose.UPDATE:
             self.folder.keep_update(session.input)
             session.code = compare_code(roster, session.ready, self._rule) if self._rule else {}
-            if isinstance(session.input.data, LargeData):
-                session.file = MaskedFile(partial(session.input.masked_update, masks), self.folder.scratch)
         session.roster = roster
         session.masks = masks
         session.peers = peers

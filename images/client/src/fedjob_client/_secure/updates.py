@@ -4,33 +4,34 @@ The aggregator sees only masked integers, so each process does the weighting, cl
 then the same as without masks, bit for bit. An update has two kinds of tensors:
 
 - float32 tensors are *weighted*. With 30 scale bits, a change of 0.25 at a client of weight 40 becomes the 64-bit
-  integer ``40 * rint(0.25 * 2**30)``. All such tensors form one flat array.
+  integer ``40 * rint(0.25 * 2**30)``. All such tensors form one flat array. Those that are rounded to shared units
+  stay levels instead, in a second array.
 - float64 tensors are *exact* sums, such as the gradient of a regression. They become *wide* integers of 256 bits,
   without a weight.
 
 An overflow under masks could not be noticed. So each participant may use only its share of the integers' range.
 
-A process with several clients keeps one accumulator. One with a single client keeps its update instead, at half the
+A process with several clients keeps their sums. One with a single client keeps its large update instead, at half the
 size or less, and computes the integers whenever they are read.
 """
 
-from collections.abc import Iterator, Sequence
-from functools import partial
+from collections.abc import Mapping
+from typing import Any
 
 import numpy as np
 
 from fedjob_client._secure.inputs import Input
-from fedjob_client._secure.large_data import BLOCK_BYTES, LARGE_BYTES, InputLostError, LargeData, Source, blocks_in
-from fedjob_client._training.encoding import EncodedUpdate, arrays_of, schema_of, weighted_values
-from fedjob_client._training.folding import clipping_of, fold_update, largest_of
+from fedjob_client._secure.large_data import LARGE_BYTES, InputLostError, LargeData
+from fedjob_client._secure.summand import Plan, Run, Summand, summand_of
+from fedjob_client._training.encoding import EncodedUpdate, arrays_of
 from fedjob_client.trainer import Params
 from fedjob_protocol._messages.partial_sums import ROUNDING, SUM_TYPE
-from fedjob_protocol._numerics.accumulator import Accumulator, NumpyKernels, Sums, largest_value
-from fedjob_protocol._numerics.array_types import Values
-from fedjob_protocol._numerics.clipping import fold_scaled
+from fedjob_protocol._numerics.accumulator import Sums
+from fedjob_protocol._numerics.array_types import AnyArray
 from fedjob_protocol._numerics.fixed_point import SUM_BYTES, SUM_LIMIT, fitting
+from fedjob_protocol._numerics.grid import top_level
 from fedjob_protocol._numerics.sums import LARGEST, to_fixed
-from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
+from fedjob_protocol._numerics.tensors import DType
 from fedjob_protocol._privacy.masks import wide_bytes, wide_sum
 from fedjob_protocol._privacy.settings import most_spent
 from fedjob_protocol.aggregator_api import MAX_EXAMPLES, SumRule
@@ -42,11 +43,8 @@ class TooLargeError(Exception):
 
 def fits(given: Input, rule: SumRule) -> bool:
     """Return whether the input of an earlier attempt is intact, and fits into a sum that may have more participants."""
-    largest = 0
     try:
-        for block in given.array_blocks():
-            values = np.frombuffer(block, dtype=SUM_TYPE)
-            largest = max(largest, int(values.max()), -int(values.min()))
+        largest = given.array.largest_integer() if given.array else 0
     except InputLostError:
         return False
     share_per_client = SUM_LIMIT // rule.participants
@@ -72,18 +70,10 @@ class UpdateSum:
         self._reports = dict(earlier.reports)
         self._spending = earlier.spending
         self._terms = earlier.terms
-        self._wide = earlier.wide
-        self._earlier_data = earlier.data if isinstance(earlier.data, LargeData) else None
-        self._array_bytes = earlier.array_bytes
-        self._source: Source = earlier.array_blocks
-        """Yields the sums of the weighted tensors."""
-        self._accumulator: Accumulator | None = None
-        """The memory behind `_source`, as long as no input shares it."""
-
-    @property
-    def size(self) -> int:
-        """The size of the sum in bytes."""
-        return self._array_bytes + len(self._wide)
+        self._wide = earlier.data
+        self._summand = earlier.array
+        """The weighted tensors, unless they are in `_totals`."""
+        self._totals: _Totals | None = None
 
     def add(self, client: int, update: EncodedUpdate, terms: str | None = None) -> None:
         """Add an update, whole or not at all. ``terms`` is the digest of the site's settings during its training.
@@ -94,9 +84,7 @@ class UpdateSum:
         if update.examples > MAX_EXAMPLES:
             raise TooLargeError(f"it claims more than {MAX_EXAMPLES} examples")
         wide = self._with_exact(arrays_of(update, DType.F64))
-        weighted = [spec for spec in schema_of(update).tensors if spec.dtype is DType.F32]
-        if weighted:
-            self._add_weighted(update, TensorSchema.of(weighted))
+        self._add_weighted(update)
         self._wide = wide
         self._examples[client] = update.examples
         self._reports[client] = update.report
@@ -107,21 +95,17 @@ class UpdateSum:
         """Return the sum; ``None`` if it has no client."""
         if not self._examples:
             return None
-        memory = self._accumulator
-        self._accumulator = None  # it now belongs to the input
-        has_array = self._array_bytes > 0
-        data: bytes | LargeData
-        if self._array_bytes > LARGE_BYTES:
-            data = LargeData(self._source, self._array_bytes, self._wide, memory=memory)
-        else:
-            data = b"".join((*self._source(), self._wide))
+        if self._totals is not None:
+            self._summand = self._totals.summand()
+            self._totals = None  # its arrays now belong to the input
+        has_array = self._summand is not None
         return Input(
             context=self._context,
             terms=self._terms,
             examples=dict(sorted(self._examples.items())),
             form="array" if has_array else "wide",
-            data=data,
-            wide_bytes=len(self._wide) if has_array else 0,
+            data=self._wide,
+            array=self._summand,
             spending=self._spending,
             reports=dict(self._reports),
             weights=self._rule if has_array else None,
@@ -135,72 +119,71 @@ class UpdateSum:
         data = wide_bytes(to_fixed(value) for array in arrays.values() for value in array.ravel().tolist())
         return wide_sum(self._wide, data) if self._wide else data
 
-    def _add_weighted(self, update: EncodedUpdate, schema: TensorSchema) -> None:
-        rule = self._rule
-        weight = rule.weight(update.examples)
-        clip_factor, _norm = clipping_of(update, rule)
-        limit = fitting(weight, rule.participants, rule.scale_bits)  # the largest value within this client's share
-        largest = largest_of(update)
-        if clip_factor < 1:
-            largest *= clip_factor * ROUNDING  # a clipped value is rounded to float32, perhaps upwards
-        if largest > limit:
-            name = _largest_tensor(update, schema.tensors)
-            problem = f"tensor {name!r} changes by more than {limit:.4g}, which secure aggregation cannot hold"
-            raise TooLargeError(f"{problem}; lower the learning rate, scale the features, or use weighting Uniform")
-        is_first = self._array_bytes == 0
-        if is_first and not self._is_host and update.rounding is None:
-            self._source = partial(_folded_blocks, update, rule, clip_factor)
-        else:
-            if self._accumulator is None:
-                taken = self._earlier_data.take_memory() if self._earlier_data else None
-                self._accumulator = taken or _accumulated(schema, self._source)
-                self._source = partial(_blocks_of, self._accumulator.sums)
-            fold_update(self._accumulator, update, rule, clip_factor)
-        self._array_bytes = SUM_BYTES * schema.elements
+    def _add_weighted(self, update: EncodedUpdate) -> None:
+        added, tensors = summand_of(update, self._rule)
+        if not tensors:
+            return
+        _check_range(added, tensors, self._rule)
+        plan = added.plan
+        is_large = SUM_BYTES * (plan.num_sums + plan.num_levels) > LARGE_BYTES
+        if is_large and not self._is_host and not self._examples:
+            self._summand = added
+            return
+        if self._totals is None:
+            self._totals = _Totals(plan, self._summand, len(self._examples))
+            self._summand = None
+        self._totals.add(added)
 
 
-def _folded_blocks(update: EncodedUpdate, rule: SumRule, clip_factor: float) -> Iterator[memoryview]:
-    """Yield the integers that `fold_update` would add."""
-    block_values = BLOCK_BYTES // SUM_BYTES
-    weight = rule.weight(update.examples)
-    kernels = NumpyKernels()
+class _Totals:
+    """The sums and the added levels of updates with one plan. They begin with an ``earlier`` sum of some clients."""
 
-    def fold(sums: Sums, begin: int, values: Values) -> None:
-        kernels.fold(sums[begin : begin + values.size], values, rule.scale_bits, weight)
+    def __init__(self, plan: Plan, earlier: Summand | None, clients: int) -> None:
+        self._plan = plan
+        self._clients = clients
+        self._sums: Sums
+        self._levels: AnyArray
+        if earlier is not None and earlier.memory is not None:
+            self._sums, self._levels = earlier.memory
+            earlier.free()
+            return
+        self._sums = np.zeros(plan.num_sums, SUM_TYPE)
+        self._levels = np.zeros(plan.num_levels, self._level_type())
+        if earlier is not None:
+            earlier.add_sums(self._sums)
+            earlier.add_levels(self._levels)
 
-    for _, piece in weighted_values(update):
-        for begin in range(0, piece.size, block_values):
-            values = piece[begin : begin + block_values]
-            sums = np.zeros(values.size, np.int64)
-            if clip_factor < 1:
-                fold_scaled(partial(fold, sums), 0, values, clip_factor)
-            else:
-                fold(sums, 0, values)
-            yield from _blocks_of(sums)
+    def add(self, added: Summand) -> None:
+        self._clients += 1
+        self._levels = self._levels.astype(self._level_type(), copy=False)
+        added.add_sums(self._sums)
+        added.add_levels(self._levels)
+
+    def summand(self) -> Summand:
+        sums = self._sums
+        levels = self._levels
+        is_large = sums.nbytes + levels.nbytes > LARGE_BYTES
+        plan = Plan.plain(sums.nbytes)
+        if levels.size or is_large:
+            unit = max((run.unit for run in self._plan.levels), default=0.0)
+            runs = (Run(levels.size, levels.dtype.str, sums.nbytes, unit),)
+            plan = Plan(sums=plan.sums, levels=runs, level_bits=self._plan.level_bits, scale_bits=self._plan.scale_bits)
+        data = LargeData.of([sums.view(np.uint8).data, levels.view(np.uint8).data])
+        return Summand(plan=plan, data=data, memory=(sums, levels) if is_large else None)
+
+    def _level_type(self) -> np.dtype[np.signedinteger[Any]]:
+        top = top_level(self._plan.level_bits) * self._clients if self._plan.levels else 0
+        return np.min_scalar_type(-top - 1).newbyteorder("<")
 
 
-def _blocks_of(sums: Sums) -> Iterator[memoryview]:
-    return blocks_in(sums.astype(SUM_TYPE, copy=False).view(np.uint8).data)
-
-
-def _accumulated(schema: TensorSchema, source: Source) -> Accumulator:
-    """Return an accumulator that begins with the integers of a source."""
-    accumulator = Accumulator(schema)
-    begin = 0
-    for block in source():
-        sums = np.frombuffer(block, dtype=SUM_TYPE)
-        accumulator.add(begin, sums)
-        begin += sums.size
-    return accumulator
-
-
-def _largest_tensor(update: EncodedUpdate, weighted: Sequence[TensorSpec]) -> str:
-    """Return the name of the first tensor with the largest absolute value."""
-    largest = -1.0
-    index = 0
-    for begin, values in weighted_values(update):
-        if (value := largest_value(NumpyKernels(), values)) > largest:
-            largest = value
-            index = begin + int(np.abs(values).argmax())
-    ends = np.cumsum([spec.elements for spec in weighted])
-    return weighted[int(np.searchsorted(ends, index, side="right"))].name
+def _check_range(added: Summand, tensors: Mapping[str, Run], rule: SumRule) -> None:
+    """Raise `TooLargeError` if an update exceeds its client's share of the sums."""
+    plan = added.plan
+    limit = fitting(plan.weight, rule.participants, rule.scale_bits)
+    largest = max(map(added.largest_value, (*plan.sums, *plan.levels)))
+    if plan.clip_factor < 1:
+        largest *= plan.clip_factor * ROUNDING  # a clipped value is rounded to float32, perhaps upwards
+    if largest > limit:
+        name = max(tensors, key=lambda name: added.largest_value(tensors[name]))
+        problem = f"tensor {name!r} changes by more than {limit:.4g}, which secure aggregation cannot hold"
+        raise TooLargeError(f"{problem}; lower the learning rate, scale the features, or use weighting Uniform")

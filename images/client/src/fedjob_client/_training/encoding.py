@@ -146,16 +146,21 @@ def _parsed(head: bytes, size: int) -> tuple[Header, TensorSchema]:
 
 def read_range(update: EncodedUpdate) -> Read:
     """Return a function that yields the bytes of an update between two offsets."""
-    block_offsets = [0, *accumulate(map(len, update.blocks))]
+    return range_reader(update.blocks)
+
+
+def range_reader(blocks: Sequence[memoryview]) -> Read:
+    """Return a function that yields the bytes of some blocks between two offsets."""
+    block_offsets = [0, *accumulate(map(len, blocks))]
 
     def read(begin: int, end: int) -> Iterator[memoryview]:
         first_block = bisect_right(block_offsets, begin) - 1
-        for number in range(first_block, len(update.blocks)):
+        for number in range(first_block, len(blocks)):
             offset = block_offsets[number]
             start = max(begin, offset)
             if start >= end:
                 return
-            yield update.blocks[number][start - offset : end - offset]
+            yield blocks[number][start - offset : end - offset]
 
     return read
 
