@@ -20,13 +20,15 @@ def environment_with(folder: Path, requirements: list[str], *, inherit: bool = F
     python = folder / "bin" / "python"
     stamp = folder / "installed.txt"
     wanted = "\n".join(requirements) + "\n"
-    if stamp.is_file() and stamp.read_text(encoding="utf-8") == wanted:
-        return python
-    print(f"installing {', '.join(requirements)} into {folder}", flush=True)
-    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
-    if inherit:
+    is_installed = stamp.is_file() and stamp.read_text(encoding="utf-8") == wanted
+    if not is_installed:
+        subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    if inherit:  # each time, since another interpreter may have created the environment
         packages = sysconfig.get_path("purelib", "venv", {"base": str(folder)})
         Path(packages, "inherited.pth").write_text(sysconfig.get_path("purelib") + "\n", encoding="utf-8")
+    if is_installed:
+        return python
+    print(f"installing {', '.join(requirements)} into {folder}", flush=True)
     install = [str(python), "-m", "pip", "install", "--disable-pip-version-check", "--quiet", *requirements]
     subprocess.run(install, check=True, timeout=INSTALL_SECONDS)
     stamp.write_text(wanted, encoding="utf-8")

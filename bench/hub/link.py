@@ -1,12 +1,13 @@
 """A loopback relay with a rate and a delay: ``python -m bench.hub.link PORT BITS_PER_SECOND ROUND_TRIP_SECONDS``.
 
-All connections share the rate. It models neither losses nor TCP's slow start.
+All connections share the rate of a direction. It models neither losses nor TCP's handshake and slow start.
 """
 
 import socket
 import sys
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from typing import Final
@@ -18,9 +19,13 @@ QUEUE_SECONDS: Final = 0.01
 
 
 class Direction:
-    """One direction of the link."""
+    """One direction of the link. While ``is_shaped`` returns false, it neither delays nor counts."""
 
-    def __init__(self, bits_per_second: float, delay_seconds: float) -> None:
+    def __init__(
+        self, bits_per_second: float, delay_seconds: float, is_shaped: Callable[[], bool] = lambda: True
+    ) -> None:
+        self.shaped_bytes = 0
+        self._is_shaped = is_shaped
         self._rate, self._delay = bits_per_second / 8, delay_seconds
         self._free_at, self._lock = 0.0, threading.Lock()
 
@@ -30,7 +35,11 @@ class Direction:
         threading.Thread(target=_deliver, args=(blocks, target), daemon=True).start()
         with suppress(OSError):
             while block := source.recv(BLOCK_BYTES):
+                if not self._is_shaped():
+                    blocks.put((0.0, block))
+                    continue
                 with self._lock:
+                    self.shaped_bytes += len(block)
                     sent_at = self._free_at = max(self._free_at, time.monotonic()) + len(block) / self._rate
                 blocks.put((sent_at + self._delay, block))
                 _sleep_until(sent_at - QUEUE_SECONDS)
@@ -51,16 +60,26 @@ def _sleep_until(moment: float) -> None:
         time.sleep(seconds)
 
 
-def _relay(port: int, bits_per_second: float, round_trip_seconds: float) -> None:
-    up, down = (Direction(bits_per_second, round_trip_seconds / 2) for _ in range(2))
-    listening = socket.create_server(("127.0.0.1", 0))
-    announce("link", base_url(listening, has_tls=True), "link")
+def relay(listening: socket.socket, port: int, up: Direction, down: Direction) -> None:
+    """Pass each connection on to a port of loopback, for ever."""
     while True:
-        near, far = listening.accept()[0], socket.create_connection(("127.0.0.1", port))
+        near = listening.accept()[0]
+        try:
+            far = socket.create_connection(("127.0.0.1", port))
+        except ConnectionRefusedError:  # the server is still starting
+            near.close()
+            continue
         threading.Thread(target=up.carry, args=(near, far), daemon=True).start()
         threading.Thread(target=down.carry, args=(far, near), daemon=True).start()
 
 
+def _serve(port: int, bits_per_second: float, round_trip_seconds: float) -> None:
+    up, down = (Direction(bits_per_second, round_trip_seconds / 2) for _ in range(2))
+    listening = socket.create_server(("127.0.0.1", 0))
+    announce("link", base_url(listening, has_tls=True), "link")
+    relay(listening, port, up, down)
+
+
 if __name__ == "__main__":
-    threading.Thread(target=_relay, args=(int(sys.argv[1]), *map(float, sys.argv[2:])), daemon=True).start()
+    threading.Thread(target=_serve, args=(int(sys.argv[1]), *map(float, sys.argv[2:])), daemon=True).start()
     sys.stdin.read()  # ends with the benchmark

@@ -1,1 +1,1 @@
-"""Rounds of a large model in fedjob, in NVFLARE, and with only the unavoidable work. Start with `large_round`."""
+"""Rounds of a large model in fedjob and in NVFLARE. Start with `large_round`."""

@@ -1,14 +1,19 @@
-"""Measure a round of a large model beside NVFLARE and beside the floor. It needs PyTorch.
+"""Measure a round of a large model: plain, masked, with few bits, behind a slow link, and in NVFLARE. It needs PyTorch.
 
-The clients' scripts add constants to the parameters, without gradients or evaluation, so only the system's own work is
-left. Round 1 is not counted. A party's memory is its peak PSS without the page cache, above that in the same job with a
-tiny model. NVFLARE runs with and without its memory cleanup, and each ratio is to the better of the two.
+The clients' scripts add fixed random tensors to the parameters, without gradients or evaluation, so only the system's
+own work is left. Figures are means from round 2 on. Bytes are those on loopback, up and down, with all headers.
+
+In the case int2-link, all clients share one link of 100 Mbit/s in each direction, with a round trip of 50 ms. A client
+downloads before it uploads, so the time that the bytes need is that of both directions, one after the other. The cases
+few-tensors and many-tensors have a tenth of the parameters, in 25 and in 25,000 tensors.
 """
 
 import argparse
 import time
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
+from statistics import fmean
 from typing import Final
 
 from bench import ROOT
@@ -17,25 +22,51 @@ from bench.harness.network import has_own_network
 from bench.harness.peers import environment_with
 from bench.harness.report import Check, Row, Section, write_json
 from bench.large.runs import Run, measure
-from bench.large.systems import Fedjob, Floor, Nvflare, System
+from bench.large.systems import LINK_BITS_PER_SECOND, Fedjob, Nvflare, System
 from bench.large.usage import EVERYTHING, SERVER, Memory
-from bench.large.workload import COLUMNS, MAX_ROUNDS, TENSORS, Workload
-from fedjob_protocol._privacy.settings import MIN_PARTIES
+from bench.large.workload import COLUMNS, Workload
 
 NVFLARE: Final = "nvflare==2.9.0"
-PEERS: Final = ("nvflare", "nvflare-cleanup")
-SYSTEMS: Final = ("fedjob", *PEERS, "floor")
-TYPES: Final = ("float32", "bfloat16")
-MASKS: Final = 'spec.privacy={"secureAggregation": {}}'
 
-PROCESSOR: Final = "processor time of all processes"
-WALL: Final = "wall time"
-CLIENT_MEMORY: Final = "a client's memory"
-SERVER_MEMORY: Final = "the server's memory"
-LOOPBACK: Final = "bytes on loopback"
-GOALS: Final = {PROCESSOR: 0.5, WALL: 0.5, CLIENT_MEMORY: 1.0, SERVER_MEMORY: 1.0, LOOPBACK: 1.0}
-"""As multiples of NVFLARE's figures."""
-MASKED_MEMORY_GOAL: Final = 1.5
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Case:
+    """A line of the table."""
+
+    system: Fedjob | None
+    """None for NVFLARE."""
+    tensors: int = 25
+    share: float = 1.0
+    """Of the parameters."""
+    is_default: bool = True
+
+
+CASES: Final = {
+    "plain": Case(system=Fedjob()),
+    "masked": Case(system=Fedjob(is_masked=True)),
+    "int4": Case(system=Fedjob(update_type="Int4"), is_default=False),
+    "int4-masked": Case(system=Fedjob(update_type="Int4", is_masked=True)),
+    "int2": Case(system=Fedjob(update_type="Int2")),
+    "int2-masked": Case(system=Fedjob(update_type="Int2", is_masked=True)),
+    "int2-link": Case(system=Fedjob(update_type="Int2", has_link=True)),
+    "few-tensors": Case(system=Fedjob(), share=0.1),
+    "many-tensors": Case(system=Fedjob(), share=0.1, tensors=25_000),
+    "nvflare": Case(system=None),
+    "nvflare-cleanup": Case(system=None, is_default=False),
+}
+EQUAL_DIGESTS: Final = (("plain", "masked"), ("int4", "int4-masked"), ("int2", "int2-masked"))
+MAX_ERRORS: Final = {"float32": 1e-4, "bfloat16": 0.05, "Int4": 0.3, "Int2": 0.9}
+"""Of the final model. Two bits leave much noise after a few rounds, so `MAX_BIAS` is the sharper check there."""
+MAX_BIAS: Final = 0.1
+
+PROCESSOR: Final = "processor"
+WALL: Final = "wall"
+BYTES: Final = "bytes"
+NEEDED: Final = "time that the bytes need"
+HEAD: Final = (
+    f"{'one round':<16}{'processor, s':>13}{'aggregator':>11}{'kernel':>7}{'wall, s':>8}"
+    f"{'bytes/parameter':>16}{'error':>9}{'bias':>7}  model  digest    others' cores"
+)
 
 
 def main() -> None:
@@ -43,127 +74,123 @@ def main() -> None:
     options = _options()
     require_linux()
     machine = describe() | {"loopback": "own" if has_own_network() else "shared with other programs"}
-    print(", ".join(f"{name} {value}" for name, value in machine.items()), flush=True)
-    systems = _systems(options)
-    sections: list[Section] = []
-    for dtype in options.type or TYPES:
-        work = Workload(
-            rows=max(options.parameters // (TENSORS * COLUMNS), 1),
-            dtype=dtype,
-            rounds=options.rounds,
-            clients=MIN_PARTIES if options.masked else 2,
-        )
-        results: dict[str, Section] = {}
-        for name, system in systems.items():
-            results[name] = _section(name, system, work, options)
-            print(f"\n{results[name].text()}", flush=True)
-        sections += results.values()
-        if checks := ratios(results):
-            sections.append(Section(name=f"ratios, {dtype}", title=f"Ratios, {dtype}", rows=(), checks=checks))
-            print("", sections[-1].title, *(check.line() for check in checks), sep="\n", flush=True)
+    print(", ".join(f"{name} {value}" for name, value in machine.items()))
+    print(f"{options.parameters:,} parameters in {options.type}, {options.clients} clients, {options.rounds} rounds")
+    print(f"\n{HEAD}", flush=True)
+    names = options.only or [name for name, case in CASES.items() if case.is_default]
+    results = {name: _measured(name, options) for name in names}
+    checks = targets(results)
+    print("", *(check.line() for check in checks), sep="\n")
     if options.json:
-        write_json(options.json, machine, sections)
+        summary = Section(name="targets", title="Targets", rows=(), checks=checks)
+        write_json(options.json, machine, [*results.values(), summary])
 
 
-def ratios(results: dict[str, Section]) -> tuple[Check, ...]:
-    """Compare fedjob with NVFLARE's best figures, and a masking client with a plain one."""
-    medians = {name: {row.name: row.median for row in section.rows} for name, section in results.items()}
-    if "fedjob" not in medians:
-        return ()
+def targets(results: Mapping[str, Section]) -> tuple[Check, ...]:
+    """Return the targets whose cases have run."""
+    means = {(name, row.name): fmean(row.values) for name, section in results.items() for row in section.rows}
     checks = []
 
-    def compare(label: str, ours: float, theirs: float, goal: float) -> None:
-        if theirs > 0:  # the memory for a small model may vanish in the noise
-            checks.append(Check(name=label, value=round(ours / theirs, 2), unit="x", goal=goal))
+    def compare(label: str, ours: tuple[str, str], theirs: tuple[str, str], goal: float) -> None:
+        if ours in means and theirs in means:
+            checks.append(Check(name=label, value=means[ours] / means[theirs], unit="x", goal=goal))
 
-    plain = medians["fedjob"]
-    if peers := [medians[name] for name in PEERS if name in medians]:
-        for figure, goal in GOALS.items():
-            compare(f"{figure}, of NVFLARE's", plain[figure], min(peer[figure] for peer in peers), goal)
-    if masked := medians.get("fedjob-masked"):
-        label = "a masking client's memory, of a plain one's"
-        compare(label, masked[CLIENT_MEMORY], plain[CLIENT_MEMORY], MASKED_MEMORY_GOAL)
+    compare("processor: plain, to NVFLARE", ("plain", PROCESSOR), ("nvflare", PROCESSOR), 0.33)
+    compare("processor: masked, to plain", ("masked", PROCESSOR), ("plain", PROCESSOR), 2.5)
+    compare("processor: int4-masked, to NVFLARE", ("int4-masked", PROCESSOR), ("nvflare", PROCESSOR), 0.5)
+    for name, goal in (("int2", 0.55), ("int2-masked", 0.8)):
+        if name in results:
+            checks.append(Check(name=f"bytes/parameter: {name}", value=means[name, BYTES], unit="", goal=goal))
+    compare("wall: int2-link, to what the bytes need", ("int2-link", WALL), ("int2-link", NEEDED), 1.3)
+    compare("processor: many tensors, to few", ("many-tensors", PROCESSOR), ("few-tensors", PROCESSOR), 2)
+    compare("wall: many tensors, to few", ("many-tensors", WALL), ("few-tensors", WALL), 2)
+    for pair in EQUAL_DIGESTS:
+        if results.keys() >= set(pair):
+            digests = {results[name].notes for name in pair}
+            checks.append(Check(name=f"digests of {' and '.join(pair)}", value=len(digests), unit="", goal=1))
     return tuple(checks)
 
 
-def _systems(options: argparse.Namespace) -> dict[str, System]:
-    systems: dict[str, System] = {}
-    for name in options.only or SYSTEMS:
-        if name in PEERS:
-            python = environment_with(options.environment.resolve(), [NVFLARE], inherit=True)
-            systems[name] = Nvflare(python=python, cleans_up=name.endswith("cleanup"))
-        elif name == "floor":
-            systems[name] = Floor()
-        else:
-            systems[name] = Fedjob(settings=tuple(options.set))
-            if options.masked:
-                systems["fedjob-masked"] = Fedjob(settings=(MASKS, "spec.strategy.weighting=Examples", *options.set))
-    return systems
-
-
-def _section(name: str, system: System, work: Workload, options: argparse.Namespace) -> Section:
-    tiny = measure(system, replace(work, rows=1), options.folder)
+def _measured(name: str, options: argparse.Namespace) -> Section:
+    """Run a case, and print its lines."""
+    case = CASES[name]
+    system = _system(name, options)
+    work = Workload(
+        tensors=case.tensors,
+        rows=max(round(options.parameters * case.share / (case.tensors * COLUMNS)), 1),
+        dtype=options.type,
+        rounds=options.rounds,
+        clients=options.clients,
+    )
     began = time.perf_counter()
     others = Others()
-    run = measure(system, work, options.folder)
+    run = measure(system, work, options.folder, with_memory=options.memory)
+    max_error = MAX_ERRORS[(case.system and case.system.update_type) or work.dtype]
     section = Section(
-        name=f"{name}, {work.dtype}",
+        name=name,
         title=f"{name}: {work.parameters:,} parameters in {work.dtype}, {work.clients} clients, {work.rounds} rounds",
-        rows=(*_round_rows(run), *_memory_rows(run, tiny)),
-        checks=(Check(name="wrong values in the final model", value=run.wrong_values, unit="", goal=0),),
+        rows=tuple(_round_rows(run, work)),
+        checks=(
+            Check(name="error of the final model", value=run.error, unit="", goal=max_error),
+            Check(name="bias of the final model", value=run.bias, unit="", goal=MAX_BIAS),
+        ),
         seconds=time.perf_counter() - began,
         others=others.cores(),
-        notes=(f"digest {run.digest}",) if run.digest else (),
+        notes=(run.digest,),
     )
-    if options.kill and isinstance(system, Fedjob):
-        return _with_kill(section, system, work, run, options.folder)
-    return section
+    print(_line(section, run), flush=True)
+    details = [*_link_rows(run)]
+    if options.memory:
+        details += _memory_rows(run, measure(system, replace(work, rows=1), options.folder, with_memory=True))
+    for row in details:
+        print(f"  {row.name}: {row.median:.1f} {row.unit} {row.note}".rstrip(), flush=True)
+    return replace(section, rows=(*section.rows, *details))
 
 
-def _with_kill(section: Section, system: Fedjob, work: Workload, undisturbed: Run, folder: Path | None) -> Section:
-    """Repeat the job, and kill the aggregator when half of an upload is all that round 2 still has to move."""
-    round_bytes = undisturbed.round_bytes()
-    run = measure(system, work, folder, kill_at=round(round_bytes * (1 - 1 / (4 * work.clients))))
-    share = 1.0 if run.killed_at is None else run.killed_at / round_bytes
-    peak = Row(name="killed: peak memory of all processes", unit="MB", values=(run.peak / 1e6,))
-    checks = (
-        Check(name="killed: share of round 2's bytes at the kill", value=share, unit="", goal=0.99),
-        Check(name="killed: different digests", value=len({run.digest, undisturbed.digest}), unit="", goal=1),
+def _system(name: str, options: argparse.Namespace) -> System:
+    if ours := CASES[name].system:
+        return replace(ours, settings=tuple(options.set))
+    python = environment_with(options.environment.resolve(), [NVFLARE], inherit=True)
+    return Nvflare(python=python, cleans_up=name.endswith("cleanup"))
+
+
+def _line(section: Section, run: Run) -> str:
+    means = {row.name: fmean(row.values) for row in section.rows}
+    server = sum(mean for name, mean in means.items() if name.startswith(("aggregator,", "server,")))
+    kernel = sum(mean for name, mean in means.items() if name.endswith(", system"))
+    verdict = "right" if all(check.is_met for check in section.checks) else "WRONG"
+    digest = run.digest.removeprefix("sha256:")[:8]
+    return (
+        f"{section.name:<16}{means[PROCESSOR]:>13.2f}{server:>11.2f}{kernel:>7.2f}{means[WALL]:>8.2f}"
+        f"{means[BYTES]:>16.3f}{run.error:>9.2g}{run.bias:>7.3f}  {verdict}  {digest:<8}  {section.others:.2f}"
     )
-    return replace(
-        section,
-        rows=(*section.rows, peak),
-        checks=(*section.checks, *checks),
-        notes=(*section.notes, f"digest {run.digest} after the kill"),
-    )
 
 
-def _round_rows(run: Run) -> list[Row]:
+def _round_rows(run: Run, work: Workload) -> Iterator[Row]:
     costs = run.steady_rounds()
-    parts = [
-        Row(name=f"  {role}, {mode}", unit="s", values=tuple(cost.processor[role, mode] for cost in costs))
-        for role, mode in sorted(run.ends[-1].processor)
-    ]
-    note = f"without the sampler's {run.sampler_cores:.2f} cores"
-    return [
-        Row(name=PROCESSOR, unit="s", values=tuple(cost.processor.total() for cost in costs), note=note),
-        *parts,
-        Row(name=WALL, unit="s", values=tuple(cost.wall for cost in costs)),
-        Row(name=LOOPBACK, unit="MB", values=(run.round_bytes() / 1e6,)),
-    ]
+    yield Row(name=PROCESSOR, unit="s", values=tuple(cost.processor.total() for cost in costs))
+    for role, mode in sorted(run.ends[-1].processor):
+        yield Row(name=f"{role}, {mode}", unit="s", values=tuple(cost.processor[role, mode] for cost in costs))
+    yield Row(name=WALL, unit="s", values=tuple(cost.wall for cost in costs))
+    each = run.round_bytes() / (work.parameters * work.clients)
+    yield Row(name=BYTES, unit="", values=(each,), note="for each parameter and client")
 
 
-def _memory_rows(run: Run, tiny: Run) -> list[Row]:
-    rows = []
+def _link_rows(run: Run) -> Iterator[Row]:
+    if run.link_bytes:
+        note = " and ".join(f"{count / 1e6:.1f} MB {way}" for way, count in run.link_bytes.items())
+        yield Row(name=NEEDED, unit="s", values=(8 * run.round_bytes() / LINK_BITS_PER_SECOND,), note=f"for {note}")
+
+
+def _memory_rows(run: Run, tiny: Run) -> Iterator[Row]:
     for name, large, small in (
-        (SERVER_MEMORY, run.steady_peaks[SERVER], tiny.steady_peaks[SERVER]),
-        (CLIENT_MEMORY, _largest_client(run), _largest_client(tiny)),
+        ("the server's memory", run.steady_peaks[SERVER], tiny.steady_peaks[SERVER]),
+        ("a client's memory", _largest_client(run), _largest_client(tiny)),
     ):
         mapped = (large.mapped_files - small.mapped_files) / 1e6
         note = f"above {small.own / 1e6:.0f} MB; maps {mapped:.0f} MB more of the page cache"
-        rows.append(Row(name=name, unit="MB", values=((large.own - small.own) / 1e6,), note=note))
-    everything = Row(name="peak memory of all processes", unit="MB", values=(run.peak / 1e6,), note="from start to end")
-    return [*rows, everything]
+        yield Row(name=name, unit="MB", values=((large.own - small.own) / 1e6,), note=note)
+    yield Row(name="peak memory of all processes", unit="MB", values=(run.peak / 1e6,), note="from start to end")
 
 
 def _largest_client(run: Run) -> Memory:
@@ -173,12 +200,12 @@ def _largest_client(run: Run) -> Memory:
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("--only", action="append", choices=SYSTEMS, help="run only this system; may be repeated")
-    add("--type", action="append", choices=TYPES, help="use only this type; may be repeated")
+    add("--only", action="extend", nargs="+", choices=CASES, help="[default: all but int4 and nvflare-cleanup]")
+    add("--type", choices=("float32", "bfloat16"), default="float32", help="of the model [default: %(default)s]")
     add("--parameters", type=lambda text: int(float(text)), default=10**8, metavar="N", help="[default: 1e8]")
-    add("--rounds", type=int, choices=range(2, MAX_ROUNDS + 1), default=6, metavar="N", help="[default: %(default)s]")
-    add("--masked", action="store_true", help=f"add secure aggregation; all jobs then have {MIN_PARTIES} clients")
-    add("--kill", action="store_true", help="repeat fedjob's jobs with the aggregator killed during an upload")
+    add("--clients", type=int, default=5, metavar="N", help="[default: %(default)s]")
+    add("--rounds", type=int, default=3, metavar="N", help="[default: %(default)s]")
+    add("--memory", action="store_true", help="add each party's peak PSS, above that in a second job with a tiny model")
     add("--set", action="append", default=[], metavar="PATH=VALUE", help="change fedjob's manifest; may be repeated")
     add("--json", type=Path, metavar="FILE", help="write all values to FILE")
     add("--folder", type=Path, metavar="DIR", help="disk to measure on [default: the folder for temporary files]")
@@ -189,4 +216,7 @@ def _options() -> argparse.Namespace:
         metavar="DIR",
         help="environment to install NVFLARE into [default: .cache/nvflare in the repository]",
     )
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.rounds < 2:
+        parser.error(f"--rounds is {options.rounds}, but round 1 is not counted; give at least 2")
+    return options

@@ -15,9 +15,10 @@ from bench.large.workload import Workload
 if __name__ == "__main__":
     cleanup_rounds = int(sys.argv[1])
     work = Workload.parse(sys.argv[2:])
+    shape = {"tensors": work.tensors, "rows": work.rows, "dtype": work.dtype}
     recipe = FedAvgRecipe(
         name="bench",
-        model={"class_path": "bench.large.model.Model", "args": {"rows": work.rows, "dtype": work.dtype}},
+        model={"class_path": "bench.large.model.Model", "args": shape},
         min_clients=work.clients,
         num_rounds=work.rounds,
         train_script=str(Path(__file__).with_name("nvflare_script.py")),

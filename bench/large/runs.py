@@ -1,7 +1,7 @@
 """Runs a system once, and measures its rounds from outside."""
 
+import json
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -15,13 +15,12 @@ from typing import Final, NamedTuple
 
 from bench import ROOT
 from bench.harness.network import OWN_NETWORK, has_own_network, loopback_bytes
-from bench.large.systems import AGGREGATOR, OUTPUT, System
+from bench.large.progress import Progress
+from bench.large.systems import LINK, LINK_BYTES, OUTPUT, System
 from bench.large.usage import EVERYTHING, Memory, ProcessTree
 from bench.large.workload import Workload
 
 SAMPLE_SECONDS: Final = 0.025
-AIMING_SECONDS: Final = 0.001
-"""The interval while waiting for the moment to kill."""
 DISCOVER_SECONDS: Final = 0.5
 MAX_ROUND_SECONDS: Final = 1800
 
@@ -44,10 +43,11 @@ class Run:
     """By party."""
     peak: int = 0
     """The bytes of all processes together, from start to end."""
-    killed_at: int | None = None
-    """The loopback bytes of round 2 when the aggregator was killed."""
-    sampler_cores: float = 0.0
-    wrong_values: int = 0
+    link_bytes: dict[str, float] = field(default_factory=dict)
+    """The bytes of a steady round on the shaped link, if there is one, by direction."""
+    error: float = 0.0
+    bias: float = 0.0
+    """The `bench.large.model.Deviation` of the final model."""
     digest: str = ""
 
     def steady_rounds(self) -> list[Cost]:
@@ -59,6 +59,8 @@ class Run:
 
     def round_bytes(self) -> float:
         """Return the mean bytes of a steady round. A single round may include the first ones of the next."""
+        if self.link_bytes:  # loopback carries them twice
+            return sum(self.link_bytes.values())
         return fmean(cost.loopback for cost in self.steady_rounds())
 
     def note(self, memory: dict[str, Memory], *, is_steady: bool) -> None:
@@ -69,65 +71,52 @@ class Run:
                 self.steady_peaks[party] = Memory(*map(max, now, self.steady_peaks.get(party, now)))
 
 
-def measure(system: System, work: Workload, parent: Path | None, *, kill_at: int | None = None) -> Run:
+def measure(system: System, work: Workload, parent: Path | None, *, with_memory: bool) -> Run:
     """Run the job in a temporary folder, and check its final model.
 
     Args:
         system: The program.
         work: The job.
         parent: The location of the folder.
-        kill_at: Kill the aggregator once round 2 has moved this many bytes.
+        with_memory: Also sample the memory, which takes some processor time.
     """
-    from bench.large.model import count_wrong  # noqa: PLC0415 - the help needs no PyTorch
+    from bench.large.model import deviation  # noqa: PLC0415 - the help needs no PyTorch
 
     with tempfile.TemporaryDirectory(prefix="fedjob-bench-", dir=parent) as name:
         folder = Path(name).resolve()
         command = [*(OWN_NETWORK if has_own_network() else ()), *system.prepare(work, folder)]
-        environment = {**os.environ, **system.environment, "PYTHONPATH": str(ROOT), "CUDA_VISIBLE_DEVICES": ""}
+        import_path = os.pathsep.join((str(ROOT), str(folder)))  # members look for their script there
+        environment = {**os.environ, **system.environment, "PYTHONPATH": import_path, "CUDA_VISIBLE_DEVICES": ""}
         with (
             (folder / OUTPUT).open("wb") as output,
             subprocess.Popen(
-                command, cwd=folder, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output
+                command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
             ) as process,
         ):
             tree = ProcessTree(process.pid, system.role)
+            progress = Progress(folder / system.log, system.mark)
             try:
-                run = _watch(process, tree, _Progress(folder / system.log, system.mark), work.rounds, kill_at)
+                run = _watch(process, tree, progress, work.rounds, with_memory=with_memory)
             finally:
                 tree.kill()
         if process.returncode or len(run.ends) <= work.rounds:
             tail = (folder / OUTPUT).read_text(encoding="utf-8", errors="replace")[-4000:]
             rounds = max(len(run.ends) - 1, 0)
             sys.exit(f"bench: {' '.join(command)}: exit code {process.returncode} after {rounds} rounds:\n{tail}")
-        run.wrong_values = count_wrong(system.final_model(work, folder), work)
+        if (folder / LINK_BYTES).exists():
+            totals = json.loads((folder / LINK_BYTES).read_bytes())
+            run.link_bytes = {way: count / (work.rounds - 1) for way, count in totals.items()}
+        run.error, run.bias = deviation(system.final_model(work, folder), work)
         run.digest = system.digest(folder)
     return run
 
 
-class _Progress:
-    """Counts the marks in a growing file."""
-
-    def __init__(self, file: Path, mark: bytes) -> None:
-        self._file = file
-        self._mark = mark
-        self._size = 0
-        self._count = 0
-
-    def count(self) -> int:
-        size = self._file.stat().st_size if self._file.exists() else 0
-        if size != self._size:
-            self._size = size
-            self._count = len(re.findall(self._mark, self._file.read_bytes()))
-        return self._count
-
-
 def _watch(
-    process: "subprocess.Popen[bytes]", tree: ProcessTree, progress: _Progress, rounds: int, kill_at: int | None
+    process: "subprocess.Popen[bytes]", tree: ProcessTree, progress: Progress, rounds: int, *, with_memory: bool
 ) -> Run:
     """Take samples until the process ends, or a round takes too long."""
-    assert process.stdin is not None
     run = Run()
-    began, own_seconds = time.monotonic(), time.process_time()
+    began = time.monotonic()
     discovered = 0.0
     while process.poll() is None:
         now = time.monotonic()
@@ -138,20 +127,12 @@ def _watch(
         if ended or now > discovered + DISCOVER_SECONDS:
             tree.discover()
             discovered = now
-        run.note(tree.memory(), is_steady=len(run.ends) + ended > 1 and len(run.ends) <= rounds)
+        if with_memory:
+            run.note(tree.memory(), is_steady=len(run.ends) + ended > 1 and len(run.ends) <= rounds)
         if ended:
-            run.ends += ended * [Cost(now, tree.seconds(), loopback)]
-            if len(run.ends) == ended:  # before the steady rounds, which it would disturb
+            seconds = Counter({key: value for key, value in tree.seconds().items() if key[0] != LINK.name})
+            run.ends += ended * [Cost(now, seconds, loopback)]
+            if with_memory and len(run.ends) == ended:  # before the steady rounds, which it would disturb
                 tree.calibrate()
-        if len(run.ends) > rounds:
-            process.stdin.close()
-        if kill_at is not None and run.killed_at is None and len(run.ends) == 2:
-            moved = loopback_bytes(process.pid) - run.ends[1].loopback
-            if moved >= kill_at:
-                tree.find(AGGREGATOR.name).kill()
-                run.killed_at = moved
-            time.sleep(AIMING_SECONDS)
-        else:
-            time.sleep(SAMPLE_SECONDS)
-    run.sampler_cores = (time.process_time() - own_seconds) / (time.monotonic() - began)
+        time.sleep(SAMPLE_SECONDS)
     return run

@@ -1,7 +1,6 @@
 """The systems under test: their commands, the roles of their processes, and their final models."""
 
 import json
-import os
 import shutil
 import sys
 from collections.abc import Iterator, Mapping
@@ -13,12 +12,19 @@ import psutil
 from safetensors import safe_open
 
 from bench.large.usage import SERVER, Role
-from bench.large.workload import COLUMNS, TENSORS, Workload
+from bench.large.workload import Workload
 from fedjob_protocol.aggregator_api import ROUND_LOG_NAME, checkpoint_name
 from fedjob_protocol.config import ONE_THREAD
 
 OUTPUT: Final = "output.log"
 AGGREGATOR: Final = Role("aggregator")
+LINK: Final = Role("link")
+RUN: Final = (sys.executable, "-P", "-m", "fedjob", "run", "job.yaml", "--dir", "run")
+LINK_BITS_PER_SECOND: Final = 100e6
+"""In each direction."""
+LINK_ROUND_TRIP_SECONDS: Final = 0.05
+LINK_BYTES: Final = "link.json"
+"""The file with the bytes that the link has carried in each direction after round 1."""
 
 
 class System(Protocol):
@@ -51,29 +57,44 @@ class Fedjob:
     mark: ClassVar[bytes] = rb"\n"
     environment: ClassVar[Mapping[str, str]] = {}
 
+    update_type: str | None = None
+    is_masked: bool = False
+    has_link: bool = False
+    """True if the clients are members behind one shaped link."""
     settings: tuple[str, ...] = ()
     """Changes to the manifest, as for ``--set``."""
 
     def prepare(self, work: Workload, folder: Path) -> list[str]:
         """Write the script and the manifest."""
         shutil.copy(Path(__file__).with_name("fedjob_script.py"), folder / "train.py")
-        group = {"name": "clients", "replicas": work.clients, "trainer": "train.py", "args": work.arguments()}
-        spec = {
+        place = {"external": {"minClients": work.clients}} if self.has_link else {"replicas": work.clients}
+        group = {"name": "clients", **place, "trainer": "train.py", "args": work.arguments()}
+        spec: dict[str, Any] = {
             "rounds": work.rounds,
             "model": {"name": "layers"},
             "strategy": {"weighting": "Uniform"},
             "clientGroups": [group],
             "evaluation": {"modes": []},
         }
+        if self.update_type:
+            spec["training"] = {"updateType": self.update_type}
+        if self.is_masked:
+            spec["privacy"] = {"secureAggregation": {}}
         job = {"apiVersion": "fedjob.dev/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "bench"}, "spec": spec}
         (folder / "job.yaml").write_text(json.dumps(job), encoding="utf-8")
         changes = [f"--set={setting}" for setting in self.settings]
-        return [sys.executable, "-P", "-m", "fedjob", "run", "job.yaml", "--dir", "run", *changes]
+        if self.has_link:
+            return [sys.executable, "-m", "bench.large.behind_link", *work.arguments(), *changes]
+        return [*RUN, *changes]
 
     def role(self, process: psutil.Process, parent: Role | None) -> Role:
         """Go by the names that the programs give their processes."""
         if parent and parent.party != SERVER:
             return Role("scripts", parent.party)
+        if self.has_link and parent is None:
+            return LINK
+        if parent == LINK and "fedjob_client" in process.cmdline():
+            return Role("clients", f"client-{process.pid}")
         name = process.name()
         if name.startswith("client-"):
             return Role("clients", name)
@@ -119,33 +140,6 @@ class Nvflare:
         (file,) = folder.glob("bench/server/**/FL_global_model.pt")
         tensors = torch.load(file, mmap=True)["model"]
         return (tensors[name] for name in sorted(tensors))
-
-    def digest(self, folder: Path) -> str:  # noqa: ARG002
-        """Return nothing."""
-        return ""
-
-
-class Floor:
-    """The program in `bench.large.floor`."""
-
-    log: ClassVar[str] = OUTPUT
-    mark: ClassVar[bytes] = rb"committed"
-    environment: ClassVar[Mapping[str, str]] = ONE_THREAD
-
-    def prepare(self, work: Workload, folder: Path) -> list[str]:  # noqa: ARG002
-        """Return the command of the server."""
-        return [sys.executable, "-m", "bench.large.floor", "server", *work.arguments()]
-
-    def role(self, process: psutil.Process, parent: Role | None) -> Role:
-        """Count the server's children as the clients."""
-        return Role("clients", f"client-{process.pid}") if parent else Role("server")
-
-    def final_model(self, work: Workload, folder: Path) -> Iterator[Any]:
-        """Map the file of raw values."""
-        import torch  # noqa: PLC0415 - the help needs none
-
-        values = torch.from_file(os.fspath(folder / "model.bin"), size=work.parameters, dtype=torch.float32)
-        return iter(values.view(TENSORS, work.rows, COLUMNS))
 
     def digest(self, folder: Path) -> str:  # noqa: ARG002
         """Return nothing."""

@@ -98,10 +98,6 @@ class ProcessTree:
         memory = {party: _together(residents) for party, residents in parties.items()}
         return memory | {EVERYTHING: Memory(*map(sum, zip(*memory.values(), strict=True)))}
 
-    def find(self, name: str) -> psutil.Process:
-        """Return the first process with a role."""
-        return next(member.process for member in self._members.values() if member.role.name == name)
-
     def kill(self) -> None:
         """End the processes that are left."""
         for member in self._members.values():

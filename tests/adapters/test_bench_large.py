@@ -1,33 +1,41 @@
-"""The large round notices a wrong model, and compares with the better of NVFLARE's figures."""
+"""The large round notices a wrong model, and checks the targets of the cases that have run."""
+
+import pytest
 
 from bench.harness.report import Row, Section
-from bench.large.large_round import GOALS, ratios
-from bench.large.model import Model, count_wrong, train
-from bench.large.workload import COLUMNS, MAX_ROUNDS, Workload
+from bench.large.large_round import MAX_BIAS, MAX_ERRORS, PROCESSOR, targets
+from bench.large.model import Model, deviation, direction_of, train
+from bench.large.workload import Workload
+
+WORK = Workload(tensors=4, rows=2, dtype="float32", rounds=3, clients=3)
 
 
-def test_only_the_exact_model_passes():
-    work = Workload(rows=2, dtype="bfloat16", rounds=MAX_ROUNDS, clients=3)
-    model = Model(work.rows, work.dtype)
-    for _ in range(work.rounds):
-        assert count_wrong(model.parameters(), work) == work.parameters
-        train(model, 1)  # the middle client adds the mean
-    tensors = list(model.state_dict().values())
-    assert count_wrong(tensors, work) == 0
-    assert count_wrong(tensors[:-1], work) == work.rows * COLUMNS
-    tensors[3][1, 5] += 1
-    assert count_wrong(tensors, work) == 1
+def trained(rounds):
+    model = Model(WORK.tensors, WORK.rows, WORK.dtype)
+    for client in rounds * [*range(WORK.clients)]:
+        train(model, direction_of(client, WORK) / WORK.clients)
+    return list(model.state_dict().values())
 
 
-def test_each_ratio_is_to_the_better_peer():
-    def section(*values):
-        rows = tuple(Row(name=name, unit="", values=(value,)) for name, value in zip(GOALS, values, strict=True))
-        return Section(name="", title="", rows=rows)
+def test_one_wrong_value_or_a_missing_tensor_shows():
+    tensors = trained(WORK.rounds)
+    assert deviation(tensors, WORK).error < MAX_ERRORS["float32"]
+    with pytest.raises(ValueError, match="shorter"):
+        deviation(tensors[:-1], WORK)
+    tensors[3][1, 5] += 0.01
+    assert deviation(tensors, WORK).error > MAX_ERRORS["float32"]
 
-    results = {
-        "fedjob": section(1, 1, 1, 1, 1),
-        "fedjob-masked": section(9, 9, 3, 9, 9),
-        "nvflare": section(2, 4, 9, 9, 1),
-        "nvflare-cleanup": section(9, 9, 5, 10, 1),
-    }
-    assert [check.value for check in ratios(results)] == [0.5, 0.25, 0.2, 0.11, 1, 3]
+
+def test_a_lost_round_shows_where_rounding_allows_a_large_error():
+    found = deviation(trained(WORK.rounds - 1), WORK)
+    assert found.error < MAX_ERRORS["Int2"]
+    assert found.bias == pytest.approx(1 / 3, abs=1e-4)
+    assert found.bias > MAX_BIAS
+
+
+def test_only_the_targets_of_measured_cases_are_checked():
+    def section(seconds, digest):
+        return Section(name="", title="", rows=(Row(name=PROCESSOR, unit="", values=seconds),), notes=(digest,))
+
+    checks = targets({"plain": section((1, 3), "a"), "masked": section((4, 4), "b"), "nvflare": section((8, 8), "")})
+    assert [(check.value, check.is_met) for check in checks] == [(0.25, True), (2, True), (2, False)]
