@@ -44,16 +44,22 @@ def divided(examples: Sequence[Example]) -> tuple[dict[str, list[Example]], dict
     return train, {name: own[::HELD_OUT] for name, own in sites.items()}
 
 
+def read_idx(source: Path, part: str) -> tuple[Any, Any]:
+    """Return the pictures and labels of the part ``train`` or ``t10k`` of MNIST, or of Fashion-MNIST."""
+    pixels, labels = (
+        np.frombuffer(gzip.decompress((source / f"{part}-{name}-ubyte.gz").read_bytes()), np.uint8, offset=header)
+        for name, header in (("images-idx3", 16), ("labels-idx1", 8))
+    )
+    return pixels.reshape(-1, 28, 28), labels
+
+
 def pictures(source: Path, folder: Path, count: int, size: int) -> Problem:
     """Write some pictures of Fashion-MNIST as folders of PNG files."""
     from PIL import Image  # noqa: PLC0415 - optional
 
     def read(part: str, number: int) -> list[Example]:
-        pixels, labels = (
-            np.frombuffer(gzip.decompress((source / f"{part}-{name}-ubyte.gz").read_bytes()), np.uint8, offset=header)
-            for name, header in (("images-idx3", 16), ("labels-idx1", 8))
-        )
-        return list(zip(pixels.reshape(-1, 28, 28)[:number], labels.tolist(), strict=False))
+        pixels, labels = read_idx(source, part)
+        return list(zip(pixels[:number], labels[:number].tolist(), strict=True))
 
     def written(examples: list[Example], place: str) -> list[Example]:
         files = [(folder / place / CLOTHES[label] / f"{at}.png", label) for at, (_, label) in enumerate(examples)]

@@ -1,0 +1,1 @@
+"""The loss of jobs whose updates have few bits. Start with `update_types`."""
