@@ -43,6 +43,8 @@ TABLES: Final[dict[str, tuple[str | int, list[str], dict[str, Any]]]] = {
     "winequality-red.csv": ("quality", [], {"sep": ";"}),
 }
 """Label, columns that repeat it, and the settings that pandas needs."""
+CORRECTIONS: Final = {"adult.data": ["--recode=10={valid: [99999]}"]}
+"""Further options of `fedjob init`. The census caps capital gains at a value that looks like a code for a gap."""
 GOAL_GAP: Final = 0.02
 Scores = dict[str, float]
 
@@ -112,7 +114,8 @@ def table(path: Path) -> tuple[Scores, Scores]:
     """Divide a file among three clients."""
     label, ignored, settings = TABLES[path.name]
     frame = pd.read_csv(path, na_values="?", **settings).drop(columns=ignored)
-    ours = federated([f"--table={path}", f"--label={label}", "--clients=3", *(f"--ignore={name}" for name in ignored)])
+    options = [f"--table={path}", f"--label={label}", "--clients=3", *(f"--ignore={name}" for name in ignored)]
+    ours = federated([*options, *CORRECTIONS.get(path.name, ())])
     return ours, pooled(frame, label, held_out(path, len(frame)))
 
 
