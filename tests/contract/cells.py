@@ -16,7 +16,7 @@ from tests.integration.steering import running_first
 from tests.support.certificates import make_certificate
 from tests.support.cohorts import COLUMNS, cohorts, write_table
 from tests.support.faults.points import Fault, environment_of
-from tests.support.outside import HandStarted
+from tests.support.outside import HandStarted, give_rounding_secret
 from tests.support.repository import ROOT
 from tests.support.runs import RUN_SECONDS, Folder, live_run, manifest, write_manifest
 from tests.support.silence import SHORT_SILENCE
@@ -165,4 +165,4 @@ def _member_options(subject, root, index):
         policy |= {"strict": True, "statistics": {"allowEventTimes": True, **subject.statistics}}
     file = root / f"site-{index}.yaml"
     file.write_text(json.dumps(policy))
-    return "--site", str(file), "--group", site, "--state-dir", str(root / f"member-{index}")
+    return "--site", str(file), "--group", site, "--state-dir", str(give_rounding_secret(root / f"member-{index}"))

@@ -33,6 +33,12 @@ class Subject:
     """The further regressions that its sites allow."""
     statistics: dict = field(default_factory=dict)
     """Further settings of that section in its sites' policies."""
+    has_shared_grids: bool = False
+    """True if its clients round to the same grids, so that masked uploads are small too."""
+
+    @property
+    def rounds_at_random(self):
+        return self.training.get("updateType", "").startswith("Int")
 
     @property
     def has_formula(self):
@@ -115,6 +121,9 @@ SUBJECTS = {name: _built_in(name) for name in STRATEGIES} | {
     ),
     "trainer with state": Subject("FedProx", TRAITS["FedProx"], {"mu": 0.1}, "own_code:Momentum"),
     "8 bits": Subject("FedAvg", TRAITS["FedAvg"], {"clipNorm": 1}, "own_code:Wide", training={"updateType": "Int8"}),
+    "2 bits": Subject(
+        "FedAvgM", TRAITS["FedAvgM"], {}, "own_code:Wide", training={"updateType": "Int2"}, has_shared_grids=True
+    ),
     "16 bits": Subject("Median", TRAITS["Median"], {}, "own_code:Wide", training={"updateType": "Float16"}),
     "state, and alone": Subject("FedAvg", TRAITS["FedAvg"], {}, "own_code:Momentum", training=_ALONE),
     "Scaffold, and alone": Subject("Scaffold", TRAITS["Scaffold"], training=_ALONE),

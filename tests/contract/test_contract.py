@@ -6,7 +6,7 @@ import pytest
 
 from fedjob_client._baseline.kept import find
 from fedjob_workloads._studies.schemas.result import study_result_in
-from tests.contract.cells import CELLS, run
+from tests.contract.cells import CELLS, Cell, run
 from tests.contract.subjects import SUBJECTS
 from tests.support.shared_results import once_per_run
 
@@ -17,9 +17,11 @@ QUICK = {
     "Scaffold": {"host-plain-killed"},
     "trainer with state": {"process-masked-killed", "member-plain-killed"},
     "unequal groups": {"member-masked-killed"},
+    "2 bits": {"host-masked-killed"},
     "own algorithm": {"host-masked-killed"},
 }
 """The cells of `make test-integration`."""
+MEMBERS = Cell("member", "plain", "undisturbed")
 CASES = [
     pytest.param(name, cell, id=f"{name}-{cell}", marks=() if str(cell) in QUICK.get(name, ()) else pytest.mark.slow)
     for name in SUBJECTS
@@ -29,11 +31,11 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def reference(tmp_path_factory):
-    def reference_of(name):
+    def reference_of(name, cell=CELLS[0]):
         def run_undisturbed(folder):
-            return promised(run(SUBJECTS[name], CELLS[0], folder))
+            return promised(run(SUBJECTS[name], cell, folder))
 
-        return once_per_run(tmp_path_factory, f"contract: {name}", run_undisturbed)
+        return once_per_run(tmp_path_factory, f"contract: {name}, {cell}", run_undisturbed)
 
     return reference_of
 
@@ -59,6 +61,9 @@ def promised(outcome):
 @pytest.mark.parametrize(("name", "cell"), CASES)
 def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp_path):
     subject, expected = SUBJECTS[name], reference(name)
+    if cell.place == "member" and subject.rounds_at_random:  # a site mixes its secret into the random numbers
+        of_processes, expected = expected, reference(name, MEMBERS)
+        assert expected["digests"][-1] != of_processes["digests"][-1]
     assert expected["doubtful columns"] == {"weight"}
     assert {reason for reason, _ in expected["warnings"]} - {"Study"} == subject.warnings
 
@@ -74,7 +79,8 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
     else:
         if cell.sums == "masked":  # Newton's check needs the sites' own means, as docs/studies/prediction.md says
             expected = expected | {"warnings": expected["warnings"] - {("SiteConfounds", 1)}}
-            expected["warnings"] |= {("UpdatesNotSmaller", 1)} if "updateType" in subject.training else set()
+            if "updateType" in subject.training and not subject.has_shared_grids:
+                expected["warnings"] |= {("UpdatesNotSmaller", 1)}
         if is_kept:
             sites = [find(folder, "contract").read() for folder in sorted(tmp_path.glob("member-*/"))]
             kept = [[at.baseline for at in each] for each in zip(*sites, strict=True)]
@@ -82,6 +88,6 @@ def test_a_cell_gives_what_undisturbed_processes_give(name, cell, reference, tmp
             expected["baselines"] = [[] for _ in expected["baselines"]]
         assert promised(outcome) == expected | {"loss": pytest.approx(expected["loss"], abs=1e-9)}
         assert outcome.kills == (2 if cell.fate == "killed" else 0)
-        if "updateType" in subject.training and cell.sums == "plain":
+        if "updateType" in subject.training and (cell.sums == "plain" or subject.has_shared_grids):
             last = outcome.folder.rounds()[-1]
             assert max(item.bytes for item in last.contributors) < 0.55 * last.model_bytes

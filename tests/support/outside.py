@@ -1,5 +1,6 @@
 """Manually started clients that register themselves, run as real processes."""
 
+import hashlib
 import signal
 import subprocess
 import sys
@@ -7,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from fedjob_client._tasks.rounded_upload import SECRET_FILE
 from tests.support.runs import environment
 from tests.support.tcp_ports import free_port
 from tests.support.waiting import WAIT_SECONDS, wait_until
@@ -51,6 +53,13 @@ class HandStarted:
         """Kill the process."""
         self.process.kill()
         self.process.wait()
+
+
+def give_rounding_secret(state: Path) -> Path:
+    """Create a member's state folder with a secret that follows from its name, so that two jobs round alike."""
+    state.mkdir(mode=0o700, exist_ok=True)
+    (state / SECRET_FILE).write_text(hashlib.sha256(state.name.encode()).hexdigest(), encoding="ascii")
+    return state
 
 
 @contextmanager
