@@ -1,7 +1,7 @@
 """A TCP proxy that counts bytes, and cuts connections after given amounts."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
@@ -14,6 +14,8 @@ class Direction:
     passed_bytes: int = 0
     cuts: list[int] = field(default_factory=list)
     """Rising totals. The connection that reaches one is cut."""
+    events: list[tuple[int, Callable[[], Awaitable[None]]]] = field(default_factory=list)
+    """Rising totals, each with a call that the connection awaits before it goes on. An `OSError` cuts it."""
 
 
 @dataclass
@@ -26,6 +28,8 @@ class Link:
     stays_down: bool = False
     """True if a cut ends all connections, also later ones, until `is_down` is reset."""
     is_down: bool = False
+    gate: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """While it is held, nothing passes, and no connection ends."""
 
 
 @asynccontextmanager
@@ -41,14 +45,21 @@ async def cutting_proxy(target: str) -> AsyncIterator[Link]:
                     del way.cuts[0]
                     link.is_down = link.stays_down
                     break
-                writer.write(block)
+                while way.events and way.passed_bytes >= way.events[0][0]:
+                    await way.events.pop(0)[1]()
+                async with link.gate:
+                    writer.write(block)
                 await writer.drain()
         writer.transport.abort()
 
     async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         tasks.append(asyncio.current_task())
         writers.append(writer)
-        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", urlsplit(target).port)
+        try:
+            far_reader, far_writer = await asyncio.open_connection("127.0.0.1", urlsplit(target).port)
+        except ConnectionError:  # the server has been killed
+            writer.transport.abort()
+            return
         await asyncio.gather(copy(reader, far_writer, link.up), copy(far_reader, writer, link.down))
 
     async with await asyncio.start_server(connect, "127.0.0.1", 0) as server:
