@@ -4,7 +4,8 @@ The rest of each tensor is an array of the checkpoint's state, which the algorit
 computed when it is read. Reading the rest first, as a commit does, asks the strategy only once for each value.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import Final, cast
 
 import numpy as np
@@ -24,6 +25,14 @@ def without_rests(arrays: Tensors) -> Tensors:
     """Return the algorithm's own arrays."""
     specs = [spec for spec in arrays.schema.tensors if not spec.name.startswith(REST_PREFIX)]
     return arrays if len(specs) == len(arrays) else Tensors(TensorSchema.of(specs), arrays.read)
+
+
+def _from_blocks(block_at: Callable[[str, int], Array], name: str, begin: int, count: int) -> Array:
+    """Return any range of a tensor whose values are computed in whole blocks."""
+    first = begin - begin % BLOCK
+    parts = [block_at(name, at) for at in range(first, begin + count, BLOCK)]
+    values = parts[0] if len(parts) == 1 else np.concatenate(parts)
+    return values[begin - first : begin - first + count]
 
 
 class RoundedStep:
@@ -47,23 +56,20 @@ class RoundedStep:
         def read(name: str, begin: int, count: int) -> Array:
             if name not in self._blocks:
                 return self._whole_tensor(name)[begin : begin + count]
-            first = begin - begin % BLOCK
-            parts = [self._next_values(name, at) for at in range(first, begin + count, BLOCK)]
-            values = parts[0] if len(parts) == 1 else np.concatenate(parts)
-            return values[begin - first : begin - first + count]
+            return _from_blocks(self._next_values, name, begin, count)
 
         return Tensors(self._target.schema, read, BLOCK)
 
     def with_rests(self, arrays: Tensors) -> Tensors:
-        """Return the algorithm's next arrays, and the rests. These can be read only in their blocks."""
+        """Return the algorithm's next arrays, and the rests."""
         specs = [self._target.specs[name] for name in self._blocks]
         rests = [TensorSpec(name=REST_PREFIX + spec.name, dtype=DType.F32, shape=spec.shape) for spec in specs]
+        rest_of = lru_cache(maxsize=1)(self._round)  # a reader's blocks may end within ours
 
         def read(name: str, begin: int, count: int) -> Array:
             if name in arrays:
                 return arrays.read(name, begin, count)
-            assert begin % BLOCK == 0
-            return self._round(name.removeprefix(REST_PREFIX), begin)
+            return _from_blocks(rest_of, name.removeprefix(REST_PREFIX), begin, count)
 
         return Tensors(TensorSchema.of([*arrays.schema.tensors, *rests]), read, BLOCK)
 
