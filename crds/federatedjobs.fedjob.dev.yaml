@@ -2159,7 +2159,7 @@ spec:
                     required:
                     - since
                   progress:
-                    description: Each client's device, step and loss, once the attempt has lasted 30 seconds.
+                    description: Each client's device, step, loss and transfer, once the attempt has lasted 30 seconds.
                     type: object
                     properties:
                       observedAt:
@@ -2168,8 +2168,8 @@ spec:
                         format: date-time
                         maxLength: 64
                       clients:
-                        description: The first 32 of them, by index. Of the clients that share a pod, only the one that is
-                          training.
+                        description: '32 of them: those with a stalled upload, then the first by index. Of the clients that
+                          share a pod, only the one that is training.'
                         type: array
                         maxItems: 32
                         items:
@@ -2213,6 +2213,42 @@ spec:
                             loss:
                               description: A recent training loss; unset also if it is not finite.
                               type: number
+                            transfer:
+                              description: While it fetches or uploads a large model.
+                              type: object
+                              properties:
+                                direction:
+                                  description: Download or Upload.
+                                  type: string
+                                  maxLength: 1024
+                                bytes:
+                                  description: Bytes that have arrived.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                totalBytes:
+                                  description: Bytes of the whole transfer, once they are known.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                bytesPerSecond:
+                                  description: Mean rate until the last progress.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                retries:
+                                  description: Number of its requests that have failed.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                stalledSince:
+                                  description: Time of the last progress, if there has been none for a minute.
+                                  type: string
+                                  format: date-time
+                                  maxLength: 64
+                              required:
+                              - direction
+                              - bytes
                           required:
                           - client
                           - state
@@ -2347,7 +2383,7 @@ spec:
                     required:
                     - since
                   progress:
-                    description: Each client's device, step and loss, once the attempt has lasted 30 seconds.
+                    description: Each client's device, step, loss and transfer, once the attempt has lasted 30 seconds.
                     type: object
                     properties:
                       observedAt:
@@ -2356,8 +2392,8 @@ spec:
                         format: date-time
                         maxLength: 64
                       clients:
-                        description: The first 32 of them, by index. Of the clients that share a pod, only the one that is
-                          training.
+                        description: '32 of them: those with a stalled upload, then the first by index. Of the clients that
+                          share a pod, only the one that is training.'
                         type: array
                         maxItems: 32
                         items:
@@ -2401,6 +2437,42 @@ spec:
                             loss:
                               description: A recent training loss; unset also if it is not finite.
                               type: number
+                            transfer:
+                              description: While it fetches or uploads a large model.
+                              type: object
+                              properties:
+                                direction:
+                                  description: Download or Upload.
+                                  type: string
+                                  maxLength: 1024
+                                bytes:
+                                  description: Bytes that have arrived.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                totalBytes:
+                                  description: Bytes of the whole transfer, once they are known.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                bytesPerSecond:
+                                  description: Mean rate until the last progress.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                retries:
+                                  description: Number of its requests that have failed.
+                                  type: integer
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                stalledSince:
+                                  description: Time of the last progress, if there has been none for a minute.
+                                  type: string
+                                  format: date-time
+                                  maxLength: 64
+                              required:
+                              - direction
+                              - bytes
                           required:
                           - client
                           - state

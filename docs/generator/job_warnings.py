@@ -22,8 +22,9 @@ WARNINGS: Final = {
             "lost detail."
         ),
         "UpdatesNotSmaller": (
-            "[`updateType`](../operate/sizing.md) rounds the updates, but cannot make them smaller under secure "
-            "aggregation."
+            "[`updateType`](../operate/sizing.md) rounds the updates, but their masked uploads stay as large: with "
+            "`Float16`, `clipNorm`, site code or differential privacy for clients. An integer type still shrinks the "
+            "downloads, unless the algorithm has site code."
         ),
         "SecretNoise": "A trainer [adds secret noise](../training/trainer.md), so the model is not reproducible.",
         "NotDeterministic": (

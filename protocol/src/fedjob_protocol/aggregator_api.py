@@ -58,6 +58,8 @@ MAX_EPOCH_METRICS = 50
 MAX_MACHINE_LENGTH = 256
 MAX_PARTICIPANTS = 10_000
 MAX_REPLICAS = 7
+MAX_TRANSFERS = 32
+"""Maximum number of transfers in the view of a round."""
 MAX_TRACEBACK = 8192
 MAX_CLIENT_EVALUATIONS = 1000
 """Maximum number of clients whose own metrics are in a record; the spread covers all."""
@@ -378,6 +380,7 @@ class Contribution(TrainingReport):
     received_seconds: float
     """Seconds from the opening of the attempt until the update was folded."""
     transfer_seconds: float
+    """Duration of the upload. That of a masked input counts from the roster, and includes the masking."""
     labels: LabelCounts | None = Field(default=None, exclude_if=lambda labels: labels is None)
 
 
@@ -539,6 +542,8 @@ class RoundRecord(Answer):
     duration_seconds: float
     """From the opening of the attempt to the durable commit."""
     commit_seconds: float
+    download_seconds: float | None = Field(default=None, exclude_if=is_absent)
+    """The longest large download of a client between the last commit and the opening, as for an evaluation."""
     close_reason: Line
     """``ClientsPerRound``, ``AllReported`` or ``Deadline``."""
     expects_evaluation: bool
@@ -593,6 +598,28 @@ StateMark = tuple[RoundNumber, RoundNumber]
 """The round in which a client's state began, and the last that is known to have changed it."""
 
 
+class Way(StrEnum):
+    """Direction of a transfer, as the client sees it."""
+
+    UP = "up"
+    DOWN = "down"
+
+
+class TransferView(Answer):
+    """The last large download or upload of a client, or of a host under its first client."""
+
+    client: ClientIndex
+    way: Way
+    done_bytes: int = Field(ge=0, le=MAX_SAFE_INTEGER)
+    total_bytes: int = Field(ge=0, le=MAX_SAFE_INTEGER)
+    """0 while it is unknown."""
+    bytes_per_second: int = Field(ge=0, le=MAX_SAFE_INTEGER)
+    """The mean since its first request; 0 while it is unknown."""
+    retries: int = Field(ge=0, le=MAX_SAFE_INTEGER)
+    stalled_since: datetime | None = None
+    """Time of its last progress, once that is long ago. A finished download looks the same; only its client knows."""
+
+
 class RoundView(Answer):
     """Answer of ``PUT`` and ``GET /v1/rounds/{r}``: progress of a round."""
 
@@ -623,6 +650,8 @@ class RoundView(Answer):
     """While masking: the clients of the parties whose masked input has not arrived."""
     model_bytes: int | None = Field(default=None, ge=0, le=MAX_SAFE_INTEGER, exclude_if=is_absent)
     """In round 0, until it is committed: the size of the initial model, once its upload has begun."""
+    transfers: tuple[TransferView, ...] | None = Field(default=None, max_length=MAX_TRANSFERS, exclude_if=is_absent)
+    """Those of the first clients that the round waits for. Stalled uploads come before the others."""
     restarted: ClientIndex | None = Field(default=None, exclude_if=is_absent)
     """The party whose restart during the queries has ended the attempt. Nobody has failed, so another can follow."""
     held_for: tuple[ClientIndex, ...] | None = Field(default=None, exclude_if=is_absent)

@@ -13,9 +13,10 @@ from typing import Final
 
 from fedjob_operator._api.resolve import planned_rounds
 from fedjob_operator._api.status import FederatedJobStatus, training_end
-from fedjob_operator._api.status_rounds import ClientProgress, RecentRound
+from fedjob_operator._api.status_rounds import ClientProgress, RecentRound, Transfer
 from fedjob_operator._api.types import IntentState, Phase
 from fedjob_operator._api.v1alpha1 import FederatedJob
+from fedjob_operator._core.diagnostics.transfers import extent
 from fedjob_operator._core.state.clients import client_title, member_name, own_name, pod_title
 from fedjob_operator._core.state.conditions import TERMINAL, all_warnings
 from fedjob_operator._core.state.inventory import NOT_LISTED, ORDINARY
@@ -261,7 +262,20 @@ def training_lines(job: FederatedJob) -> list[str]:
 def _client_figures(row: ClientProgress) -> str:
     device = f" on the {row.device.upper()}" if row.device else ""
     loss = "" if row.loss is None else f"loss {rounded(row.loss)}"
+    if row.transfer:
+        return f"{row.state.lower()}, {_transfer_figures(row.transfer)}"
     return ", ".join(filter(None, (f"{row.state.lower()}{device}", position_text(row), loss)))
+
+
+def _transfer_figures(transfer: Transfer) -> str:
+    parts = [extent(transfer)]
+    if transfer.stalled_since:
+        parts.append(f"no progress since {transfer.stalled_since:%H:%M:%S} UTC")
+    elif transfer.bytes_per_second:
+        parts.append(f"{transfer.bytes_per_second * 8e-6:,.1f} Mbit/s")
+    if transfer.retries:
+        parts.append("1 retry" if transfer.retries == 1 else f"{transfer.retries} retries")
+    return ", ".join(parts)
 
 
 def position_text(row: ClientProgress) -> str:

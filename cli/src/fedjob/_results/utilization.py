@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from fedjob._results.fewer_bits import savings
 from fedjob_operator._api.resolve import evaluates_apart, evaluation_modes, has_on_demand_pods
 from fedjob_operator._api.stateless import binding, is_stateless
 from fedjob_operator._api.types import EvaluationMode
@@ -36,7 +37,7 @@ _CAUSES: Final[Mapping[str, tuple[str, str]]] = {
         "transferring models and updates, and loading data",
         f"Send smaller updates with `training.updateType`, or {_LONGER}.",
     ),
-    Activity.SECURE_AGGREGATION: ("masking and uploading updates", f"Share fewer parameters, or {_LONGER}."),
+    Activity.SECURE_AGGREGATION: ("sealing and unmasking sums", f"Use fewer parties, or {_LONGER}."),
     Activity.AGGREGATION: (
         "waiting for the aggregator and the next round",
         f"Give the aggregator more CPU and a faster volume, or {_LONGER}.",
@@ -77,7 +78,11 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
     words, remedy = _CAUSES.get(longest.cause, (longest.cause, ""))  # a newer operator may know more causes
     is_busy_enough = round(busy, 2) >= BUSY_ENOUGH  # as it is shown
     advice = "" if is_busy_enough else _special_remedy(job, longest.cause) or remedy
-    return [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
+    lines = [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
+    transferring = sum(wait.seconds for wait in use.waits if wait.cause == Activity.TRANSFERS)
+    if estimate := savings(job, transferring / total):
+        lines.append(("transfers", estimate))
+    return lines
 
 
 def _special_remedy(job: FederatedJob, cause: str) -> str | None:

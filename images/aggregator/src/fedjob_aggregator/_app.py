@@ -24,6 +24,7 @@ from fedjob_aggregator._http.access import Access
 from fedjob_aggregator._http.clients import clients_routes, member_routes
 from fedjob_aggregator._http.queries import query_routes
 from fedjob_aggregator._http.status_page import health_routes, page_routes, refused_page, roster_routes, training_routes
+from fedjob_aggregator._http.transfers import ProgressReader
 from fedjob_aggregator._http.v1 import v1_routes
 from fedjob_aggregator._members.groups import DEFAULT_MAX_CLIENTS, Group, open_group
 from fedjob_aggregator._members.registry import DEFAULT_MAX_PER_HOST, Registrations
@@ -158,4 +159,7 @@ def create_app(settings: Settings, service: Service) -> Application:
         routers.append(training_routes(desk))
     access = Access(settings.token, settings.key, settings.owner_token, service.registrations, service.reach)
     refused = partial(refused_page, has_page=desk is not None)
-    return Application("FederatedJob aggregator", routers, access.check, refused=refused, is_documented=is_for_people)
+    app = Application("FederatedJob aggregator", routers, access.check, refused=refused, is_documented=is_for_people)
+    if settings.key is not None:  # without credentials, a download does not show whose it is
+        app.router.middleware_stack = ProgressReader(app.router.middleware_stack, service, settings.key)
+    return app

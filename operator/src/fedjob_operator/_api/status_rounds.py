@@ -55,6 +55,23 @@ class Turns(Answer):
     """Indices of the clients that did not start or answer in time, ascending."""
 
 
+class Transfer(Answer):
+    """A large download of the model, or upload of an update."""
+
+    direction: Text
+    """Download or Upload."""
+    bytes: Counter
+    """Bytes that have arrived."""
+    total_bytes: Counter | None = None
+    """Bytes of the whole transfer, once they are known."""
+    bytes_per_second: Counter | None = None
+    """Mean rate until the last progress."""
+    retries: Counter = 0
+    """Number of its requests that have failed."""
+    stalled_since: Time | None = None
+    """Time of the last progress, if there has been none for a minute."""
+
+
 class ClientProgress(Answer):
     """The training of one client. A figure is unset if the trainer, the site or the job's privacy does not tell it."""
 
@@ -74,6 +91,8 @@ class ClientProgress(Answer):
     """Planned epochs of this round."""
     loss: Number | None = None
     """A recent training loss; unset also if it is not finite."""
+    transfer: Transfer | None = Field(default=None, exclude_if=is_absent)
+    """While it fetches or uploads a large model."""
 
 
 class RoundProgress(Answer):
@@ -82,7 +101,8 @@ class RoundProgress(Answer):
     observed_at: Time
     """Time of the figures. They are renewed at most every 30 seconds."""
     clients: tuple[ClientProgress, ...] = Field(default=(), max_length=MAX_PROGRESS_CLIENTS)
-    """The first 32 of them, by index. Of the clients that share a pod, only the one that is training."""
+    """32 of them: those with a stalled upload, then the first by index. Of the clients that share a pod,
+    only the one that is training."""
 
 
 class Guests(Answer):
@@ -126,7 +146,7 @@ class CurrentRound(Answer):
     turns: Turns | None = None
     """With clientPods PerRound: the progress of the survey, or of the evaluation by clients."""
     progress: RoundProgress | None = Field(default=None, exclude_if=is_absent)
-    """Each client's device, step and loss, once the attempt has lasted 30 seconds."""
+    """Each client's device, step, loss and transfer, once the attempt has lasted 30 seconds."""
 
 
 class JudgedClient(Answer):

@@ -6,18 +6,14 @@ aggregator passes these figures on to the job's status. No decision depends on t
 
 import re
 from dataclasses import dataclass
-from enum import StrEnum
 from typing import Final, Self
+
+from fedjob_protocol.aggregator_api import Way
+
+__all__ = ["PROGRESS_HEADER", "TransferProgress", "Way"]
 
 PROGRESS_HEADER: Final = "Fedjob-Progress"
 _FORM: Final = re.compile(r"way=(up|down), ?done=([0-9]{1,15}), ?total=([0-9]{1,15}), ?retries=([0-9]{1,9})")
-
-
-class Way(StrEnum):
-    """Direction of a transfer, as the client sees it."""
-
-    UP = "up"
-    DOWN = "down"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -56,6 +56,8 @@ class Open:
     sum_rule: SumRule | None = None
     """How clients must round and weight their updates, if the attempt takes partial sums or is a secure sum."""
     has_queries: bool = False
+    download_seconds: float | None = None
+    """The longest download of a client since the last commit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +113,8 @@ class OfferMasked:
     party: int
     digest: str
     bytes: int
+    seconds: float = 0.0
+    """The time since the roster was fixed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -177,6 +177,7 @@ def _open(state: State, event: Open) -> Step:
         state=RoundState.OPEN,
         started=event.now,
         started_at=event.at,
+        download_seconds=event.download_seconds if current is None else current.download_seconds,
         sum_rule=event.sum_rule,
         parties=Parties(least=secure.min_parties) if secure else None,
         queries=Queries() if event.has_queries else None,

@@ -77,7 +77,7 @@ def offer_masked(state: State, event: OfferMasked) -> Step:
     current = require_attempt(state, event.round, event.attempt)
     parties = masking_parties(current, event.party)
     clients = parties.ready[event.party].examples.keys()
-    upload = {"digest": event.digest, "bytes": event.bytes // len(clients)}
+    upload = {"digest": event.digest, "bytes": event.bytes // len(clients), "transfer_seconds": event.seconds}
     folded = dict(current.folded)
     for client in clients:
         folded[client] = folded[client].model_copy(update=upload)

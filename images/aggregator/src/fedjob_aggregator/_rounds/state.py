@@ -47,6 +47,8 @@ class Attempt:
     started: float
     """The time at which the attempt opened, in seconds of the monotonic clock."""
     started_at: datetime
+    download_seconds: float | None = None
+    """The longest download of a client between the last commit and the first attempt."""
     folding: Mapping[int, Contribution] = field(default_factory=dict)
     """Verified updates that the writer is adding to the sums."""
     folded: Mapping[int, Contribution] = field(default_factory=dict)
@@ -73,6 +75,13 @@ class Attempt:
     def settled(self) -> set[int]:
         """The participants that have reported or failed."""
         return {*self.folding, *self.folded, *self.failed}
+
+    @property
+    def awaited(self) -> set[int]:
+        """The clients whose update or masked input has yet to arrive."""
+        if self.state is RoundState.OPEN:
+            return self.participants.keys() - self.settled
+        return set(self.parties.missing_clients if self.parties and self.state is RoundState.MASKING else ())
 
     @property
     def accepts(self) -> bool:

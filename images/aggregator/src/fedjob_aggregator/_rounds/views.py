@@ -41,7 +41,7 @@ MAX_JUDGEMENTS: Final = 1000
 def current_view(state: State, attempt: Attempt, now: float) -> RoundView:
     """Return the view of a round that is not committed; ``now`` is in monotonic seconds."""
     is_open = attempt.state is RoundState.OPEN
-    lacking = attempt.parties.missing_clients if attempt.parties and attempt.state is RoundState.MASKING else ()
+    lacking = attempt.awaited if attempt.state is RoundState.MASKING else set()
     return RoundView(
         round=attempt.round,
         state=attempt.state,
@@ -150,6 +150,7 @@ def make_record(  # noqa: PLR0913 - the parts of a record
         committed_at=committed_at,
         duration_seconds=max(0.0, (committed_at - attempt.started_at).total_seconds()),
         commit_seconds=commit_seconds,
+        download_seconds=attempt.download_seconds,
         close_reason=attempt.closing,
         expects_evaluation=spec.expects_evaluation,
         fingerprint=fingerprint,

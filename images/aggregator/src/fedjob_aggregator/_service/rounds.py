@@ -19,6 +19,7 @@ from fedjob_aggregator._aggregation.agreement import DisagreementError
 from fedjob_aggregator._aggregation.elements import MaskedUpload, VerifiedSum, VerifiedUpload
 from fedjob_aggregator._aggregation.strategy_loader import load_for_round, sum_rule
 from fedjob_aggregator._members.registry import Registrations
+from fedjob_aggregator._members.transfers import Transfers
 from fedjob_aggregator._metrics import MetricsRecorder
 from fedjob_aggregator._replication.replica import Replica
 from fedjob_aggregator._rounds.admission import admit, admit_masked, admit_sum
@@ -122,6 +123,7 @@ class RoundService:
         self.store = store
         self.registrations = registrations
         self.downloads = writer.downloads
+        self.transfers = Transfers(wall_clock, time.monotonic)
         self._writer = writer
         self._receiver = receiver
         self._wall_clock = wall_clock
@@ -147,6 +149,7 @@ class RoundService:
         self._step: RoundStep | None = None
         """The algorithm's step in the round that was offered to the machine last, for the command that starts it."""
         self._deadline: asyncio.TimerHandle | None = None
+        self._phase_began = 0.0
         self._commit: asyncio.Task[None] | None = None
         if store.tensors is not None:
             receiver.expect(store.tensors)
@@ -169,6 +172,8 @@ class RoundService:
         last = self.state.last
         if state.current is not None and state.current.round == round_number:
             view = current_view(state, state.current, time.monotonic())
+            if transfers := self.transfers.report(state.current.awaited):
+                view = view.model_copy(update={"transfers": transfers})
             return view if round_number else view.model_copy(update={"model_bytes": self._receiver.initial_bytes})
         if last is not None and last.record.round == round_number:
             view = committed_view(state.boot_id, last.record, last.state)
@@ -268,6 +273,7 @@ class RoundService:
                 at=self._wall_clock(),
                 sum_rule=rule,
                 has_queries=bool(self._step and self._step.algorithm.traits.has_queries),
+                download_seconds=self.transfers.longest_download(),
             )
             await self._await_steps(self._apply(event))
             program_fields["round"] = round_number  # for the following log lines
@@ -408,7 +414,14 @@ class RoundService:
                 upload = await self._receiver.receive_masked(party, headers, attempt, body, incoming)
                 size = upload.staged.total_bytes
                 number = attempt.spec.attempt
-                offer = OfferMasked(round=round_number, attempt=number, party=party, digest=headers.digest, bytes=size)
+                offer = OfferMasked(
+                    round=round_number,
+                    attempt=number,
+                    party=party,
+                    digest=headers.digest,
+                    bytes=size,
+                    seconds=time.monotonic() - self._phase_began,
+                )
                 await self._fold(offer, upload)
 
     @contextmanager
@@ -571,12 +584,14 @@ class RoundService:
     def _start_timer(self, attempt: Attempt) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
+        self._phase_began = time.monotonic()
         passed = DeadlinePassed(round=attempt.round, attempt=attempt.spec.attempt)
         self._deadline = asyncio.get_running_loop().call_later(attempt.spec.deadline_seconds, self._apply, passed)
 
     def _start(self, attempt: Attempt) -> "asyncio.Future[None]":
         attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
         self._start_timer(attempt)
+        self.transfers.clear()  # an upload that is made again starts at 0
         if self._step is not None:
             base = self._writer.base_of(attempt.spec, self._step)
             self._receiver.expect_answers(self._step.layout, base)
@@ -662,6 +677,7 @@ class RoundService:
             metrics.commit_seconds.observe(record.commit_seconds)
         for judgement in record.judgements:
             metrics.judged.labels(judgement.verdict).inc()
+        self.transfers.clear()
         self._apply(Committed(record=record))
 
     async def _await_steps(self, futures: "list[asyncio.Future[Any]]") -> None:

@@ -66,6 +66,11 @@ class _Lane:
     def began_at(self) -> float:
         return self.reported_at - self.uploaded - self.trained
 
+    @property
+    def transferred(self) -> float:
+        """The time before its last report in which the pod was there, and did not train."""
+        return max(self.reported_at - self.trained - self.absent, 0.0)
+
 
 def round_times(context: Context, record: RoundRecord, previous_commit: datetime, suspended: float) -> Times:
     """Return the seconds of all pods in a round whose contributors have all reported their time.
@@ -84,7 +89,8 @@ def round_times(context: Context, record: RoundRecord, previous_commit: datetime
     gap = _gap(context, record, previous_commit, suspended)
     tail = _tail(context, record, closed_at)
     straggling = _straggling(record)
-    last_report = max(lane.reported_at for lane in working)
+    slowest = max(working, key=lambda lane: lane.reported_at)
+    last_report = slowest.reported_at
 
     times = defaultdict[Activity, float](float)
     for lane in working:
@@ -92,7 +98,10 @@ def round_times(context: Context, record: RoundRecord, previous_commit: datetime
         if lane.loss:
             times[lane.loss] += closed_at - lane.reported_at
         elif not releases_pods:
-            times[Activity.SLOWER_CLIENTS] += last_report - lane.reported_at
+            waited = last_report - lane.reported_at
+            for_link = min(max(slowest.transferred - lane.transferred, 0.0), waited)
+            times[Activity.TRANSFERS] += for_link
+            times[Activity.SLOWER_CLIENTS] += waited - for_link
             times[straggling] += closed_at - last_report
     _add(times, tail, 0 if releases_pods else len(working))
     num_idle = num_held - len(working)
@@ -209,11 +218,10 @@ def _until_report(lane: _Lane, gap: Times) -> Times:
     # A client sends its update again in a repeated attempt. That training lies in the gap, and was not in vain.
     earlier = min(max(lane.trained - lane.reported_at, 0.0), gap_seconds)
     untrained = max(lane.reported_at - lane.trained, 0.0)
-    absent = min(lane.absent, untrained)
     times = defaultdict[Activity, float](float)
     times[Activity.TRAINING] = min(lane.trained, lane.reported_at) + earlier
-    times[Activity.MISSING_PODS] = absent
-    times[Activity.TRANSFERS] = untrained - absent
+    times[Activity.MISSING_PODS] = untrained - lane.transferred
+    times[Activity.TRANSFERS] = lane.transferred
     _add(times, gap, 1 - earlier / gap_seconds if gap_seconds else 0.0)
     return times
 
@@ -223,7 +231,12 @@ def _closed_at(record: RoundRecord) -> float:
     last_report = max(item.received_seconds for item in record.contributors)
     if record.close_reason == "ClientsPerRound":
         return last_report
-    return max(last_report, record.duration_seconds - record.commit_seconds)
+    return max(last_report, record.duration_seconds - record.commit_seconds - _masked_uploads(record))
+
+
+def _masked_uploads(record: RoundRecord) -> float:
+    """Return the seconds from the roster of a secure sum to its last masked input; 0 without masks."""
+    return max(item.transfer_seconds for item in record.contributors) if record.seal else 0.0
 
 
 def _straggling(record: RoundRecord) -> Activity:
@@ -239,7 +252,8 @@ def _tail(context: Context, record: RoundRecord, closed_at: float) -> Times:
     computing = min(record.commit_seconds, seconds)
     cause = Activity.SECURE_AGGREGATION if is_secure(context.spec) else _between_rounds(context, record)
     times = defaultdict[Activity, float](float, {Activity.AGGREGATION: computing})
-    times[cause] += seconds - computing
+    times[Activity.TRANSFERS] = min(_masked_uploads(record), seconds - computing)
+    times[cause] += seconds - computing - times[Activity.TRANSFERS]
     return times
 
 
@@ -262,7 +276,8 @@ def _gap(context: Context, record: RoundRecord, previous_commit: datetime, suspe
     if began_at == previous_commit:
         missing = min(_awaited_pods(context, record, previous_commit), seconds)
         cause = Activity.FAILED_ATTEMPTS if record.attempt > 1 else _between_rounds(context, record)
-        return {Activity.MISSING_PODS: missing, cause: seconds - missing}
+        downloading = min(record.download_seconds or 0.0, seconds - missing)  # as for the evaluation
+        return {Activity.MISSING_PODS: missing, Activity.TRANSFERS: downloading, cause: seconds - missing - downloading}
     is_resumed = suspended > 0 and began_at == status.released_at and began_at <= record.started_at
     abandoned = (began_at - previous_commit).total_seconds() - suspended if is_resumed else 0.0
     return {Activity.MISSING_PODS: seconds, Activity.FAILED_ATTEMPTS: max(abandoned, 0.0)}

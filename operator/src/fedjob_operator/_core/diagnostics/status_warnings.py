@@ -13,7 +13,7 @@ from fedjob_operator._api.status import MAX_WARNINGS, JobWarning
 from fedjob_operator._api.types import ObjectiveMode
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.round_warnings import DISCREPANCIES, round_warnings
-from fedjob_operator._core.diagnostics.transfers import given_up, with_remedy
+from fedjob_operator._core.diagnostics.transfers import given_up, unshrunk_uploads, with_remedy
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.sites import site_warnings
 from fedjob_operator._core.state.workload import status_rules_of, table_status
@@ -82,12 +82,9 @@ def _transfer_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple
     problem = record.evaluation_problem or ""
     if f": {Reason.TRANSFER_FAILED}: " in problem:
         yield "EvaluationNotDelivered", with_remedy(f"the evaluation of round {record.round} is incomplete: {problem}")
-    if record.round and job.spec.training.update_type and is_secure(job.spec):
-        message = (
-            "spec.training.updateType rounds the updates, but secure aggregation has 8 bytes for each value of any "
-            "type; remove it, unless you compare this job with one without secure aggregation"
-        )
-        yield "UpdatesNotSmaller", message
+    has_shared_grids = record.cut is not None
+    if record.round and job.spec.training.update_type and is_secure(job.spec) and not has_shared_grids:
+        yield "UpdatesNotSmaller", unshrunk_uploads(job.spec)
 
 
 def _silence_warnings(job: FederatedJob, record: RoundRecord) -> Iterator[tuple[str, str]]:

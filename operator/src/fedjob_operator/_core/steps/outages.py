@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import CurrentRound
+from fedjob_operator._core.diagnostics.transfers import shown_transfer, stalls
 from fedjob_operator._core.scheduling.leaving_out import sum_obstacle
 from fedjob_operator._core.state.clients import client_titles
 from fedjob_operator._core.state.conditions import departed_members, missing_clients, progressing
@@ -19,7 +20,7 @@ from fedjob_operator._core.steps.secure_sums import clients_of, sealed_clients
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._privacy.secure_api import Purpose
 from fedjob_protocol._privacy.settings import secure_aggregation
-from fedjob_protocol.aggregator_api import RoundView
+from fedjob_protocol.aggregator_api import RoundView, Way
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,10 +92,15 @@ def seal_obstacle(context: Context, current: CurrentRound, *, absent: Collection
     return f"{cause}, and {danger}; {remedy} with spec.model.initFrom"
 
 
-def with_outage(context: Context, status: FederatedJobStatus, outage: Outage, *, is_idle: bool) -> FederatedJobStatus:
+def with_outage(
+    context: Context, status: FederatedJobStatus, outage: Outage, view: RoundView, *, is_idle: bool
+) -> FederatedJobStatus:
     """Return the status that names an outage. The job counts as waiting once no other participant is at work."""
     assert status.current_round is not None
     names = client_titles(context.job, sorted(outage.clients))
     message = f"round {status.current_round.number} waits for {names} until its deadline: {outage.obstacle}"
+    uploads = (each for each in view.transfers or () if each.way is Way.UP and each.client in outage.clients)
+    stalled = stalls(context.job, ((each.client, shown_transfer(each)) for each in uploads))
+    message = "; ".join(filter(None, [message, missing_clients(context), stalled]))
     reason = Reason.WAITING_FOR_CLIENTS if is_idle else Reason.ROUND_IN_PROGRESS
-    return progressing(context, status, reason, f"{message}; {missing_clients(context)}", holds=not is_idle)
+    return progressing(context, status, reason, message, holds=not is_idle)

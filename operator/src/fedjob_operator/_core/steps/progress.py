@@ -1,4 +1,4 @@
-"""Show the device, step and loss of the participants while a round lasts.
+"""Show the device, step, loss and transfer of the participants while a round lasts.
 
 Once an attempt has been open for `PROGRESS_SECONDS`, the decision asks the pods of the first pending participants for
 the state of their task. It writes all answers into ``status.currentRound.progress`` at once, and asks again that long
@@ -8,13 +8,13 @@ after the write. So a short round causes neither calls nor writes. No decision d
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
-from itertools import islice
 from typing import Final
 
 from fedjob_operator._api.resolve import client_privacy, traits
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_rounds import MAX_PROGRESS_CLIENTS, ClientProgress, CurrentRound, RoundProgress
 from fedjob_operator._api.types import IntentState, Phase
+from fedjob_operator._core.diagnostics.transfers import shown_transfer
 from fedjob_operator._core.state.actions import ReadProgress
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import PodView, after
@@ -22,28 +22,37 @@ from fedjob_operator._core.steps.hosts import by_pod
 from fedjob_protocol._codes.metric_names import training_loss
 from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._steps.api import StepView
+from fedjob_protocol.aggregator_api import TransferView, Way
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
 
 PROGRESS_SECONDS: Final = 30.0
 """Shortest time between two status writes for progress, and before the first one of an attempt."""
+_STATE_DURING: Final = {Way.DOWN: TaskState.FETCHING, Way.UP: TaskState.UPLOADING}
 
 
-def follow_progress(context: Context, step: Step, pending: Sequence[int]) -> Step:
+def follow_progress(
+    context: Context, step: Step, pending: Sequence[int], transfers: Sequence[TransferView] = ()
+) -> Step:
     """Return the step of an open round with the calls or the status that renew its progress, if that is due."""
     current = step.status.current_round
-    is_training = step.status.phase is Phase.RUNNING and traits(context.spec).trains
-    if current is None or current.number == 0 or not is_training:
+    if current is None or step.status.phase is not Phase.RUNNING:
+        return step
+    is_training = current.number > 0 and traits(context.spec).trains
+    if not is_training and not transfers:
         return step
     step = replace(step, status=_only_of(step.status, current, pending))
     due = _due(context, current)
     if due is None or context.now < due:
         return step.waking(due)
-    pods = list(islice(by_pod(context, pending, current), MAX_PROGRESS_CLIENTS))
+    by_sender = {transfer.client: transfer for transfer in transfers}
+    stalled = {transfer.client for transfer in transfers if transfer.way is Way.UP and transfer.stalled_since}
+    stalled_first = sorted(by_pod(context, pending, current), key=lambda pair: pair[0].index not in stalled)
+    pods = stalled_first[:MAX_PROGRESS_CLIENTS]
     answers = context.seen.progress
     unasked = [pod for pod, _ in pods if pod.incarnation not in answers or answers[pod.incarnation].due != due]
     if unasked:
         return step.acting(*(ReadProgress(pod=pod, round=current.number, due=due) for pod in unasked))
-    rows = (_row(context, pod, share, answers[pod.incarnation].view) for pod, share in pods)
+    rows = (_row(context, pod, share, answers[pod.incarnation].view, by_sender.get(pod.index)) for pod, share in pods)
     progress = RoundProgress(observed_at=context.now, clients=tuple(filter(None, rows)))
     return replace(step, status=_with(step.status, current, progress))
 
@@ -81,12 +90,19 @@ def _with(status: FederatedJobStatus, current: CurrentRound, progress: RoundProg
     return status.model_copy(update={"current_round": current.model_copy(update={"progress": progress})})
 
 
-def _row(context: Context, pod: PodView, share: Sequence[int], view: StepView | None) -> ClientProgress | None:
-    """Return the row of a pod; ``share`` are its pending clients."""
+def _row(
+    context: Context, pod: PodView, share: Sequence[int], view: StepView | None, transfer: TransferView | None
+) -> ClientProgress | None:
+    """Return the row of a pod; ``share`` are its pending clients, and ``transfer`` is its last large one."""
+    if view is None and transfer and transfer.way is Way.UP:  # a full link may have kept its answer back
+        return ClientProgress(client=share[0], state=TaskState.UPLOADING.value, transfer=shown_transfer(transfer))
     if view is None or view.state in (TaskState.REPORTED, TaskState.FAILED):
         return None
     client = view.client if view.client is not None and view.client in share else share[0]
     row = ClientProgress(client=client, state=view.state.value, device=_device(context, pod))
+    # Privacy hides no transfer: its size follows from the model, and the round log has that and its duration.
+    if transfer and view.state is _STATE_DURING[transfer.way]:
+        row = row.model_copy(update={"transfer": shown_transfer(transfer)})
     is_attributable = view.client == client or (view.client is None and len(share) == 1)
     # The clients of a private job withhold their figures. The status must not depend on that.
     if not is_attributable or client_privacy(context.spec):

@@ -26,7 +26,7 @@ from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.diagnostics.model_signatures import compare_evaluations, reported_disagreement
 from fedjob_operator._core.diagnostics.round_faults import round_fault
 from fedjob_operator._core.diagnostics.sizing import announced_size, full_volume_advice
-from fedjob_operator._core.diagnostics.transfers import given_up
+from fedjob_operator._core.diagnostics.transfers import given_up, stalls
 from fedjob_operator._core.scheduling.leadership import await_standbys
 from fedjob_operator._core.scheduling.leaving_out import SILENT
 from fedjob_operator._core.scheduling.replacements import with_overdue
@@ -125,7 +125,7 @@ def _collect(context: Context, current: CurrentRound, view: RoundView) -> Step:
     if view.state is RoundState.OPEN:
         served = [index for index in pending if index not in outage.clients] if outage else pending
         step = _serve_pending(context, step, current, view, served)
-    step = follow_progress(context, step, pending).acting(*keep_origin_served(context, current))
+    step = follow_progress(context, step, pending, view.transfers or ()).acting(*keep_origin_served(context, current))
     num_settled = None
     if has_on_demand_pods(context.spec):  # each report frees a pod, so the watch has to return at once
         num_settled = len(view.reported) + len(view.failed)
@@ -153,7 +153,7 @@ def _with_progress(
         message = f"round {current.number} cannot be committed: {view.storage.message}{advice}; trying again"
         return progressing(context, status, Reason.CHECKPOINT_FAILED, message, holds=False)
     if outage:
-        return with_outage(context, status, outage, is_idle=outage.clients.issuperset(pending))
+        return with_outage(context, status, outage, view, is_idle=outage.clients.issuperset(pending))
     message = attempt_title(current, status) + advice
     if view.state in _AWAITING_UPLOADS and 0 < len(pending) < len(current.selected):
         awaited = _awaited_clients(context.job, pending, current.started_at)
@@ -161,6 +161,9 @@ def _with_progress(
         if view.state is RoundState.MASKING:
             arrived = f"{len(view.reported) - len(pending)} uploaded"
         message += f"; {arrived}, waiting for {awaited}"
+    rows = current.progress.clients if current.progress else ()
+    if stalled := stalls(context.job, ((row.client, row.transfer) for row in rows if row.client in pending)):
+        message += f"; {stalled}"
     if transfers := given_up(context.job, view.failed):
         return progressing(context, status, Reason.TRANSFER_FAILED, f"{message}; {transfers}")
     return progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
@@ -228,7 +231,10 @@ def _unmask(context: Context, current: CurrentRound, view: RoundView) -> Step:
         case Step():
             step = outcome
     status = _with_progress(context.with_status(step.status), current, view, pending, outage=None)
-    return replace(step, status=status).acting(watch)
+    step = replace(step, status=status)
+    if pending or (current.progress and current.progress.clients):  # the last rows go once all have uploaded
+        step = follow_progress(context, step, pending, view.transfers or ())
+    return step.acting(watch)
 
 
 def _awaited_clients(job: FederatedJob, pending: Sequence[int], since: datetime | None) -> str:
