@@ -20,6 +20,7 @@ from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.observed import Cause, after, earliest
 from fedjob_operator._core.state.sites import active_view, hub_outage, lacks, pod_waits, site_indices, with_federation
 from fedjob_operator._core.steps.held_up import is_held_up
+from fedjob_operator._core.steps.outages import seal_obstacle
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import WITH_ROSTER, RoundState
 from fedjob_protocol.wire import MAX_SAFE_INTEGER
@@ -111,7 +112,12 @@ def _waiting_message(context: Context) -> str:
     absent = [site for site in view.sites if indices.get(site.name) not in ready] if view else []
     counted = f"{len(ready.intersection(indices.values()))} of {len(indices)} sites are ready"
     hub_reasons = lacks(absent)  # such as a missing approval
-    return f"{counted}; {hub_reasons or missing_clients(context)}"
+    current = context.status.current_round
+    committed_round, _ = context.committed()
+    seal = None
+    if current is not None and committed_round < current.number:
+        seal = seal_obstacle(context, current, absent=frozenset(current.selected) - ready)
+    return "; ".join(filter(None, [counted, hub_reasons or missing_clients(context), seal]))
 
 
 def _continued(context: Context, federation: JobFederation) -> FederatedJobStatus:

@@ -127,8 +127,7 @@ def test_an_outage_costs_no_attempt_and_no_upload(privacy, after, on_quorum_loss
     assert "east: " in messages(world)
     assert world.uploads == {"north": 1, "south": 1, "east": 1}
     assert_cost_nothing(world)
-    if (after, on_quorum_loss) == ("CallRoll", "Fail"):
-        assert "the sum is sealed with east" in messages(world)
+    assert ("the sum is sealed with east" in messages(world)) == (after == "CallRoll")
 
 
 @pytest.mark.costly
