@@ -5,6 +5,7 @@ import tracemalloc
 from contextlib import contextmanager
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -19,19 +20,23 @@ from fedjob_client._secure.masked_body import KEPT_FRAMES
 from fedjob_client._secure.party import Party
 from fedjob_client._secure.summand import Summand
 from fedjob_client._secure.updates import TooLargeError, UpdateSum, fits
+from fedjob_client._tasks.rounded_upload import SECRET_FILE
 from fedjob_client._tasks.transfer.aggregator import Transfer
 from fedjob_client._training.encoding import encode_update
+from fedjob_client._training.random_rounding import on_grids
 from fedjob_client.settings import Settings
 from fedjob_protocol._numerics.clipping import clipping
+from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.seeds import training_seed
 from fedjob_protocol._numerics.sums import to_fixed
+from fedjob_protocol._numerics.tensors import decode
 from fedjob_protocol._privacy.credentials import IDENTITY_VARIABLE
 from fedjob_protocol._privacy.identities import IdentityKey, derived
 from fedjob_protocol._privacy.masked_arrays import FRAME_SUMS, Part
 from fedjob_protocol._privacy.masks import masked_wide, wide_bytes
 from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
-from tests.support.parties import SITES, examples_of, serving, update_of
+from tests.support.parties import SITES, Known, examples_of, serving, update_of
 from tests.unit.aggregator.harness import running
 from tests.unit.client.builders import a_config
 
@@ -296,6 +301,35 @@ async def test_uploads_give_the_plain_digest_despite_damage_in_transit(tmp_path,
     async with serving(tmp_path, model=MODEL) as server:
         assert (await server.commit(1))["digest"] == plain_digest
     assert (len(bodies), len({body.digest for body in bodies})) == (4, 3)
+
+
+@pytest.mark.costly
+async def test_members_that_round_give_the_plain_digest_also_from_their_stored_levels(tmp_path):
+    job = {"updateType": "Int4", "weighting": "Uniform"}
+    tasks = {index: {"config": {"updateType": "Int4"}} for index in range(3)}
+    async with serving(tmp_path, model=MODEL) as server, running(tmp_path / "plain") as plain:
+        await plain.initialise(MODEL)
+        for number in (1, 2, 3):  # without grids, with the clients' own units, and with shared ones
+            await server.open(number, **job)
+            await server.seeds((await server.train(tasks))["roster"])
+            await server.members[1].restart()
+            await server.members[1].join(1)
+            await server.open(number, attempt=2, **job)
+            with mock.patch.object(Known, "train", side_effect=AssertionError):
+                seeds = await server.seeds((await server.train(tasks))["roster"])
+            record = (await server.unmask(seeds))["record"]
+
+            model, metadata = decode(await plain.get("/v1/models/latest"))
+            await plain.open(number, **job)
+            for index, site in enumerate(SITES):
+                seed = training_seed(seed=0, round_number=number, index=index)
+                update = encode_update(update_of(site, seed, MODEL), examples_of(site), TrainingReport())
+                if grids := Grids.read(metadata, model):
+                    secret = (tmp_path / site / SECRET_FILE).read_bytes()
+                    update = on_grids(update, model, grids, weight=1, seed=seed, secret=secret)
+                await plain.upload(number, index, b"".join(update.blocks), examples=update.examples)
+            assert record["digest"] == (await plain.wait(number))["record"]["digest"]
+    assert record["contributors"][0]["bytes"] < MODEL["weight"].size
 
 
 @pytest.mark.costly
