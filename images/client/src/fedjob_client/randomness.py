@@ -100,7 +100,8 @@ def _after_import(names: Sequence[str], imported: Callable[[], None]) -> Iterato
     try:
         yield
     finally:
-        sys.meta_path.remove(watcher)
+        # A new list: if this one shrank, an import that runs in another thread would skip a finder, and fail.
+        sys.meta_path = [finder for finder in sys.meta_path if finder is not watcher]
 
 
 class _ImportWatcher:
@@ -111,9 +112,10 @@ class _ImportWatcher:
         self._imported = imported
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        if name not in self._names:
+        finders = sys.meta_path
+        if name not in self._names or self not in finders:
             return None
-        others = sys.meta_path[sys.meta_path.index(self) + 1 :]  # with further watchers of the same library
+        others = finders[finders.index(self) + 1 :]  # with further watchers of the same library
         specs = (finder.find_spec(name, path, target) for finder in others)
         spec = next(filter(None, specs), None)
         if spec is not None and spec.loader is not None:
