@@ -25,10 +25,10 @@ from bench.hub.driver import SITE, Hub, certificate, running_hub, with_tls
 from fedjob_client._tasks.transfer.aggregator import Transfer, open_session
 from fedjob_client._training.encoding import EncodedUpdate, encode_update
 from fedjob_protocol._codes.routes import UPDATE_PATH, model_path
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.registration import POLL_SECONDS
 from fedjob_protocol._runtime.concurrency import cancel_all
+from fedjob_protocol._transfer.upload import PIECE_BYTES
 from fedjob_protocol.aggregator_api import TrainingReport
 
 MEGABYTES: Final = 100

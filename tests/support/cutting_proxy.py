@@ -1,6 +1,7 @@
-"""A TCP proxy that counts bytes, and cuts connections after given amounts."""
+"""A TCP proxy that counts bytes, and cuts connections or lets them die after given amounts."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
@@ -16,6 +17,10 @@ class Direction:
     """Rising totals. The connection that reaches one is cut."""
     events: list[tuple[int, Callable[[], Awaitable[None]]]] = field(default_factory=list)
     """Rising totals, each with a call that the connection awaits before it goes on. An `OSError` cuts it."""
+    deaths: list[int] = field(default_factory=list)
+    """As `cuts`, but the connection stays open and carries nothing more."""
+    cuts_each: float = math.inf
+    """Every connection is cut after so many bytes."""
 
 
 @dataclass
@@ -38,9 +43,16 @@ async def cutting_proxy(target: str) -> AsyncIterator[Link]:
     link, writers, tasks = Link(), [], []
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Direction) -> None:
+        carried_bytes, is_dead = 0, False
         with suppress(OSError):
             while (block := await reader.read(64 << 10)) and not link.is_down:
+                if way.deaths and way.passed_bytes >= way.deaths[0] and len(block) > 10_000:
+                    del way.deaths[0]
+                    is_dead = True
+                if is_dead:
+                    continue
                 way.passed_bytes += len(block)
+                carried_bytes += len(block)
                 if way.cuts and way.passed_bytes >= way.cuts[0]:
                     del way.cuts[0]
                     link.is_down = link.stays_down
@@ -50,6 +62,8 @@ async def cutting_proxy(target: str) -> AsyncIterator[Link]:
                 async with link.gate:
                     writer.write(block)
                 await writer.drain()
+                if carried_bytes >= way.cuts_each:
+                    break
         writer.transport.abort()
 
     async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -14,7 +14,7 @@ from fedjob_aggregator._federation import forwarding
 from fedjob_aggregator._federation.forwarding import MAX_BODY_BYTES, Forwarder, Passage
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._codes.routes import CHECKSUM_HEADER, HALVES_HEADER
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
+from fedjob_protocol._transfer.upload import PIECE_BYTES
 from tests.support.served import served
 from tests.support.waiting import async_wait_until
 
@@ -138,7 +138,7 @@ async def test_a_whole_upload_may_wait_for_longer_than_a_piece(monkeypatch):
     monkeypatch.setattr("fedjob_aggregator._http.proxy.PIECE_SECONDS", 1.0)
     async with running() as hub:
         upload = await hub.held(bytes(300_000))
-        status, text = await hub.ask("PUT", "/jobs/one/v1/rounds/1/updates/0", bytes(300_000), Fedjob_Piece="0")
+        status, text = await hub.ask("PUT", "/jobs/one/v1/rounds/1/updates/0", bytes(300_000), Fedjob_Offset="0")
         assert "took more than 1 s" in text, status
         hub.may_answer.set()
         assert (await upload)[0] == 200

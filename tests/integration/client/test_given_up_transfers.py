@@ -128,7 +128,7 @@ def test_behind_a_small_limit_of_nginx_a_job_names_the_setting_that_lets_it_go_o
         live_run(write_manifest(tmp_path, job), tmp_path / "run", "--listen", inner) as run,
         hand_started(tmp_path, f"http://{outer}"),
     ):
-        with nginx(tmp_path, outer, inner, "client_max_body_size 512k;"):
+        with nginx(tmp_path, outer, inner, "client_max_body_size 16k;"):
             run.wait_until(lambda: REMEDY in run.output, "the remedy")
             assert "is too large for a proxy" in run.output
             run.wait_until(lambda: REMEDY in next_step(tmp_path), "the remedy in the description")

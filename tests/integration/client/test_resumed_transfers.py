@@ -1,6 +1,7 @@
 """A member's transfers through cut connections, a hub's forwarder and nginx."""
 
 import asyncio
+import hashlib
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
@@ -12,12 +13,13 @@ from aiohttp.test_utils import RawTestServer
 
 from fedjob_aggregator._federation.forwarding import Forwarder, Passage
 from fedjob_client._tasks.transfer.aggregator import Transfer, TransferError, open_session
-from fedjob_client._tasks.transfer.chunked_upload import window
 from fedjob_client._training.encoding import encode_update
 from fedjob_client._training.quantization import narrowed
-from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT, PIECE_BYTES
 from fedjob_protocol._messages.client_api import Destination, ModelOrigin
+from fedjob_protocol._messages.progress import PROGRESS_HEADER, TransferProgress
 from fedjob_protocol._numerics.tensors import decode, encode
+from fedjob_protocol._transfer.plan import MAX_PARALLEL
+from fedjob_protocol._transfer.upload import PIECE_BYTES
 from fedjob_protocol.aggregator_api import TrainingReport
 from tests.support.cutting_proxy import cutting_proxy
 from tests.support.nginx import needs_nginx, nginx
@@ -44,7 +46,7 @@ def update():
 
 
 @asynccontextmanager
-async def connected(folder, way="direct", **settings):
+async def connected(folder, way="direct", rules="", **settings):
     """Yield a member's transfer, its link and audit lines, and an aggregator that waits for the initial model."""
     async with running(folder / "job", **settings) as api, AsyncExitStack() as stack:
         await api.open(0, clients=1, maxModelBytes=1 << 30, deadlineSeconds=600)
@@ -54,7 +56,7 @@ async def connected(folder, way="direct", **settings):
             stack.push_async_callback(forwarder.close)
             url, root = await stack.enter_async_context(served(forwarder)), "/jobs/one"
         if "nginx" in way:
-            url = stack.enter_context(nginx(folder, f"127.0.0.1:{free_port()}", url.removeprefix("http://")))
+            url = stack.enter_context(nginx(folder, f"127.0.0.1:{free_port()}", url.removeprefix("http://"), rules))
         async with cutting_proxy(url) as link, open_session(None) as session:
             transfer = Transfer(session, job_uid=JOB, roots=[link.url + root])
             transfer.site_pass, transfer.piece_bytes = "pass", PIECE_BYTES
@@ -81,8 +83,7 @@ async def deliver(site, update, target=TARGET, number=0):
 
 
 @WAYS
-async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way, monkeypatch):
-    monkeypatch.setattr("fedjob_client._tasks.transfer.chunked_upload.GRACE_SECONDS", WAIT_SECONDS)
+async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way):
     async with connected(tmp_path, way) as site:
         up, down = site.link.up, site.link.down
         up.cuts, down.cuts = ([3 * MB, 7 * MB, 11 * MB, 15 * MB, 19 * MB] for _ in range(2))
@@ -91,6 +92,101 @@ async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way, monkeypatch):
     assert not up.cuts
     assert not down.cuts
     assert max(up.passed_bytes, down.passed_bytes) < update.size + 5 * MB
+
+
+async def there_and_back(site, update):
+    """Upload in one call, download in one call, and verify both digests."""
+    await site.transfer.upload(TARGET, update, seconds=WAIT_SECONDS)
+    record = (await site.api.wait(0))["record"]
+    assert record["contributors"][0]["digest"] == update.digest
+    await site.transfer.fetch(MODEL.model_copy(update={"digest": record["digest"]}), seconds=WAIT_SECONDS)
+
+
+@WAYS
+@pytest.mark.parametrize("cut_bytes", [200_000, pytest.param(2 * MB, marks=pytest.mark.slow)])
+async def test_transfers_end_if_every_connection_is_cut(tmp_path, update, way, cut_bytes, caplog):
+    async with connected(tmp_path, way) as site:
+        site.link.up.cuts_each = site.link.down.cuts_each = cut_bytes
+        await there_and_back(site, update)
+    assert len(site.lines) == 1
+    assert 1 <= caplog.text.count("upload interrupted") <= 10
+    assert caplog.text.count("download interrupted") <= 10
+    if "nginx" not in way:  # it drops a broken request
+        assert site.link.up.passed_bytes < 1.5 * update.size
+
+
+@WAYS
+async def test_an_update_of_one_piece_goes_in_ranges_once_it_has_failed(tmp_path, way):
+    update = encode_update({"w": np.ones(200_000, np.float32)}, examples=7, report=TrainingReport())
+    async with connected(tmp_path, way) as site:
+        site.link.up.cuts_each = 200_000
+        await deliver(site, update)
+    assert len(site.lines) <= 3
+
+
+@pytest.mark.parametrize("way", ["direct", "hub"])
+async def test_a_dead_connection_costs_only_its_range(tmp_path, update, way, monkeypatch, caplog):
+    monkeypatch.setattr("fedjob_protocol._transfer.plan.LEAST_PATIENCE_SECONDS", 0.3)
+    monkeypatch.setattr("fedjob_protocol._transfer.plan.MOST_PATIENCE_SECONDS", 0.5)
+    async with connected(tmp_path, way) as site:
+        site.link.up.deaths, site.link.down.deaths = [3 * MB], [3 * MB]
+        await there_and_back(site, update)
+    assert not site.link.up.deaths + site.link.down.deaths
+    assert "no answer for" in caplog.text
+    assert max(site.link.up.passed_bytes, site.link.down.passed_bytes) < 1.5 * update.size
+
+
+@needs_nginx
+@pytest.mark.parametrize(
+    "rules",
+    [
+        "client_max_body_size 100k;",
+        'proxy_set_header Range "";',
+        'proxy_set_header Range ""; sub_filter_types *; sub_filter "never there" "";',
+        'sub_filter_types *; sub_filter "never there" "";',
+    ],
+    ids=["small requests", "no ranges", "chunked without ranges", "chunked without ETag"],
+)
+async def test_transfers_pass_a_proxy_that_changes_them(tmp_path, update, rules):
+    async with connected(tmp_path, "nginx-hub", rules) as site:
+        await there_and_back(site, update)
+        assert site.link.down.passed_bytes < 1.1 * update.size
+        data, _ = await site.transfer.fetch(MODEL, seconds=WAIT_SECONDS)  # without a digest
+        assert data == await site.api.get("/v1/models/0")
+
+
+@pytest.mark.parametrize("status", [403, 502])
+async def test_a_download_passes_a_limit_on_answers_and_tells_its_progress(status):
+    content, told = np.random.default_rng(0).bytes(3 * MB), []
+
+    async def answer(request):
+        told.append(TransferProgress.parse(request.headers[PROGRESS_HEADER]))
+        begin, part = request.http_range.start, content[request.http_range]
+        headers = {"ETag": '"a"', "Content-Range": f"bytes {begin}-{begin + len(part) - 1}/{len(content)}"}
+        return (
+            web.Response(status=206, body=part, headers=headers) if len(part) < 300_000 else web.Response(status=status)
+        )
+
+    async with RawTestServer(answer) as server, open_session(None) as session:
+        transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
+        assert (await transfer.fetch(MODEL, seconds=WAIT_SECONDS))[0] == content
+    assert told[0] == TransferProgress(way="down", done=0, total=0, retries=0)
+    assert (told[-1].total, told[-1].retries >= 2, told[-1].done > 0) == (len(content), True, True)
+
+
+async def test_kept_bytes_cannot_be_replaced_after_they_were_hashed():
+    content, requests = bytes(range(200)), []
+
+    async def answer(request):
+        requests.append(request)
+        if len(requests) == 1:
+            return web.Response(status=206, body=content[:100], headers={"Content-Range": "bytes 0-99/200"})
+        return web.Response(body=bytes(100) + content[100:])
+
+    model = MODEL.model_copy(update={"digest": f"sha256:{hashlib.sha256(content).hexdigest()}"})
+    async with RawTestServer(answer) as server, open_session(None) as session:
+        transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
+        assert (await transfer.fetch(model, seconds=WAIT_SECONDS))[0] == content
 
 
 async def test_transfers_go_on_after_an_outage(tmp_path, update):
@@ -105,7 +201,7 @@ async def test_transfers_go_on_after_an_outage(tmp_path, update):
             await site.transfer.fetch(model, seconds=WAIT_SECONDS)
         link.is_down = False
         await site.transfer.fetch(model, seconds=WAIT_SECONDS)
-    assert link.up.passed_bytes < update.size + MAX_IN_FLIGHT * MB
+    assert link.up.passed_bytes < update.size + MAX_PARALLEL * MB
     assert link.down.passed_bytes < update.size + MB
     assert site.lines[-1][0] >= before, "the resumption has its line"
 
@@ -143,7 +239,7 @@ async def test_a_download_without_a_deadline_ends_only_when_it_gets_no_further(m
     ids=["plain", "in pieces", "whole through a hub"],
 )
 async def test_an_upload_that_waits_for_room_is_sent_once(tmp_path, monkeypatch, way, values, piece_bytes):
-    monkeypatch.setattr("fedjob_aggregator._http.chunked_upload.WAIT_SECONDS", 0.01)
+    monkeypatch.setattr("fedjob_aggregator._uploads.partial.WAIT_SECONDS", 0.01)
     monkeypatch.setattr("fedjob_client._tasks.transfer.session.EXPECT_SECONDS", 0.01)
     model = {"w": np.ones(values, np.float32)}
     body, update = encode(model), encode_update(model, examples=7, report=TrainingReport())
@@ -263,19 +359,12 @@ async def test_a_download_never_joins_parts_that_do_not_belong_together(status, 
 
     async with RawTestServer(answer) as server, open_session(None) as session:
         transfer = Transfer(session, job_uid=JOB, roots=[str(server.make_url(""))])
-        if status == 206:
+        if part == "start":
             with pytest.raises(TransferError, match="another part"):
                 await transfer.fetch(MODEL, seconds=WAIT_SECONDS)
+            status = 200
         assert (await transfer.fetch(MODEL, seconds=WAIT_SECONDS))[0] == b"new"
     assert ranges[1]
-
-
-@pytest.mark.parametrize(("megabits", "expected"), [(2, 1), (20, 2), (100, 3), (1000, MAX_IN_FLIGHT)])
-def test_the_pieces_in_flight_follow_the_speed_of_a_link_with_50_ms(megabits, expected):
-    count, sending = 2, 8 * PIECE_BYTES / (megabits * MB)
-    for _ in range(5):
-        count = window(count, max(count * sending, sending + 0.05), 0.05)
-    assert count == expected
 
 
 @pytest.mark.slow

@@ -160,7 +160,7 @@ async def test_the_model_download_is_retried_until_it_is_complete(api, aggregato
     aggregator.serve(w=np.full(4, 9, dtype=np.float32))
     aggregator.on_fetch.extend([bad_gateway, damaged, cut])
     view = await ended(api, aggregator, number)
-    assert (view["state"], view["transfersRepeated"]) == ("Reported", 3)
+    assert (view["state"], view["transfersRepeated"]) == ("Reported", 2), "a download that broke goes on in its try"
     assert aggregator.fetches == 4
 
 

@@ -138,7 +138,7 @@ async def test_a_redirect_is_not_followed(transfer):
 )
 async def test_a_false_model_length_uses_no_memory(transfer, length, message, retryable):
     async with an_aggregator() as server:
-        server.on_fetch.append(in_pieces(200, b"half", length=length))
+        server.on_fetch.extend([in_pieces(200, b"half", length=length)] * 100)
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         with pytest.raises(TransferError, match=f"(?i){message}") as raised:
             await transfer.load(ModelOrigin(model_url=f"{server.url}/model", max_model_bytes=length), seconds=SECONDS)

@@ -22,7 +22,7 @@ from fedjob_client.trainer import Update
 from fedjob_protocol._policy import workload
 
 service.HOLD_SECONDS = service.SILENCE_SECONDS = steps.SILENCE_SECONDS = runner.SILENCE_SECONDS = 0.01
-read = Download.read
+read = Download._read
 
 
 async def read_slowly(*arguments, **options):
@@ -30,7 +30,7 @@ async def read_slowly(*arguments, **options):
     return await read(*arguments, **options)
 
 
-Download.read = read_slowly
+Download._read = read_slowly
 workload.MAX_GENERATED_BYTES = 100
 
 

@@ -2,12 +2,17 @@
 
 import asyncio
 import hashlib
+from functools import partial
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from fedjob_agent._hub import results
+from fedjob_agent._hub.transport import Route, get_range, open_session
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.site_api import JobNotice
+from fedjob_protocol._transfer.errors import TransferError
 from tests.support.browser import browser_tab
 
 MODEL = {"model.safetensors": bytes(range(100))}
@@ -23,22 +28,29 @@ class Hub:
         digests = dict.fromkeys(("analysis", "keys"), listed[0]["digest"])
         self.notice = JobNotice(uid="a", name="a", announced_at=0, state="Complete", files=listed, **digests)
 
-    async def get(self, name, start, end):
-        if start == self.cut_at:
-            self.cut_at = None
-            raise ConnectionError
-        self.sent += end - start
-        return self.files[name][start:end]
+    async def download(self, name, download):
+        async def answer(request):
+            data, asked = self.files[name], request.http_range
+            if asked.start == self.cut_at:
+                return web.Response(status=502)
+            part = data[asked][:30]
+            self.sent += len(part)
+            header = f"bytes {asked.start}-{asked.start + len(part) - 1}/{len(data)}"
+            return web.Response(status=206, body=part, headers={"Content-Range": header})
+
+        async with RawTestServer(answer) as server, open_session() as session:
+            route = Route(url=str(server.make_url("")), authorities=None, proxy=None)
+            await download.fetch(partial(get_range, session, route, "/file", "credential"))
 
     async def fetch(self, target, most=100):
-        return await results.fetch_results(self.notice, target, self.get, most)
+        return await results.fetch_results(self.notice, target, self.download, most)
 
 
-async def test_a_cut_download_goes_on_and_the_hub_chooses_no_names(tmp_path, monkeypatch):
-    monkeypatch.setattr(results, "PIECE_BYTES", 30)
+async def test_a_cut_download_goes_on_and_the_hub_chooses_no_names(tmp_path):
     hub = Hub(MODEL | {"../site.yaml": b"x", "code.tar.gz": b"x"}, cut_at=60)
-    with pytest.raises(ConnectionError):
+    with pytest.raises(TransferError, match="status 502"):
         await hub.fetch(tmp_path / "job")
+    hub.cut_at = None
     assert not results.has_results(hub.notice, tmp_path / "job")
     assert await hub.fetch(tmp_path / "job")
     assert await hub.fetch(tmp_path / "job")
@@ -55,6 +67,14 @@ async def test_a_large_or_altered_model_is_not_stored(tmp_path):
     with pytest.raises(RefusedError, match="digest"):
         await hub.fetch(tmp_path)
     assert not [*tmp_path.iterdir()]
+
+
+async def test_a_hub_cannot_send_more_than_it_has_listed(tmp_path):
+    hub = Hub(MODEL)
+    hub.files = {"model.safetensors": bytes(1000)}
+    with pytest.raises(TransferError, match=r"sends 1000 bytes of model\.safetensors in place of 100"):
+        await hub.fetch(tmp_path)
+    assert hub.sent == 30
 
 
 def seen(*files):

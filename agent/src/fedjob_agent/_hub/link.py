@@ -9,6 +9,7 @@ import logging
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Final, NamedTuple
 
 import aiohttp
@@ -19,6 +20,7 @@ from fedjob_agent._hub.transport import (
     MAX_ANSWER_BYTES,
     HubError,
     Route,
+    get_range,
     open_session,
     parsed,
     request,
@@ -31,6 +33,8 @@ from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.keys import HubIdentity, challenge_statement, login_statement
 from fedjob_protocol._federation.site_api import Challenge, ChallengeRequest, Login, Session
 from fedjob_protocol._privacy.identities import IdentityKey, is_signed_by
+from fedjob_protocol._transfer.download import RangeDownload
+from fedjob_protocol._transfer.errors import TransferError
 
 MAX_MOVES: Final = 5
 """The most changes of the hub's identity that one greeting follows."""
@@ -116,6 +120,15 @@ class HubLink:
             if not is_credential_refused:
                 raise
         return await once()
+
+    async def fetch(self, path: str, download: RangeDownload) -> None:
+        """Run the download of a file. Raises as `send` does; after an error, the next request logs in again."""
+        route, credential = await self.connect()
+        try:
+            await download.fetch(partial(get_range, self._session, route, path, credential))
+        except TransferError as error:
+            self.log_out()
+            raise HubError(error.message, error.code) from error
 
     def log_out(self) -> None:
         """Let the next request verify the hub and log in again."""

@@ -1,6 +1,6 @@
 """Fetch the model and the report of a complete job from the hub, and store them for the site's people.
 
-The agent downloads each file in pieces, so it can resume, and verifies its digest. A *receipt* lists the stored files,
+The agent downloads each file in ranges, so it can resume, and verifies its digest. A *receipt* lists the stored files,
 so one that a person has moved away is not fetched again. No result is ever overwritten. A job's notice has its state
 and its files; ``target`` is the site's folder for that job's results.
 """
@@ -9,21 +9,26 @@ import asyncio
 import filecmp
 import hashlib
 import json
+import os
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import IO, Final, TypeAlias
+
+from typing_extensions import override
 
 from fedjob_client.errors import RefusedError
 from fedjob_protocol._federation.jobs import MAX_REPORT_BYTES, FileInfo, JobFile, JobState
 from fedjob_protocol._federation.site_api import JobNotice
 from fedjob_protocol._storage.durable import rename_over, sync_descriptor, sync_folder, write_durably
+from fedjob_protocol._transfer.download import FAR, RangeDownload
+from fedjob_protocol._transfer.errors import TransferError
+from fedjob_protocol._transfer.plan import joined
 
-Get: TypeAlias = Callable[[JobFile, int, int], Awaitable[bytes]]
-"""Returns the bytes of a file from a start up to an end, which is not included."""
+Fetch: TypeAlias = Callable[[JobFile, RangeDownload], Awaitable[None]]
+"""Runs the download of a file."""
 
 RESULTS: Final = (JobFile.REPORT, JobFile.REPORT_JSON, JobFile.MODEL)
-PIECE_BYTES: Final = 4 << 20
 RECEIPT: Final = ".received"
 """File with the digest of each stored file, as it was sent."""
 PAGE_HEAD: Final = (
@@ -33,6 +38,34 @@ PAGE_HEAD: Final = (
 """The page comes from another organisation. After this line it can neither run scripts nor load anything."""
 _OTHER_HTTP_EQUIV: Final = re.compile(rb'http-equiv(?!="Content-Security-Policy")', re.IGNORECASE)
 """These attributes are disabled in the page, since no security policy stops a ``refresh`` from opening another page."""
+
+
+class _FileDownload(RangeDownload):
+    """Continues a file. If a killed agent has left gaps in it, its digest is wrong, and it is fetched again."""
+
+    def __init__(self, file: FileInfo, stream: IO[bytes]) -> None:
+        super().__init__(file.name, FAR, is_verified=True)
+        self._stream = stream
+        self.total = file.size
+        self.kept = joined([(0, min(stream.seek(0, os.SEEK_END), file.size))])
+
+    @override
+    def _is_same_file(self, total: int, tag: str) -> bool:
+        return total == self.total
+
+    @override
+    def _begin(self, total: int, headers: Mapping[str, str]) -> None:
+        raise TransferError(f"the hub sends {total} bytes of {self.name} in place of {self.total}", retryable=False)
+
+    @override
+    def _write(self, offset: int, data: memoryview) -> None:
+        try:
+            self._stream.seek(offset)
+            while data:
+                data = data[self._stream.write(data) :]
+        except OSError as error:
+            self.kept = joined([(0, min(offset, self.leading_bytes))])
+            raise TransferError(f"cannot write {self.name}: {error}", retryable=False) from error
 
 
 def has_results(notice: JobNotice, target: Path) -> bool:
@@ -52,7 +85,7 @@ def has_any_result(target: Path) -> bool:
     return any((target / name).exists() for name in (RECEIPT, *RESULTS))
 
 
-async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_bytes: int) -> bool:
+async def fetch_results(notice: JobNotice, target: Path, fetch: Fetch, max_model_bytes: int) -> bool:
     """Store the files that the site lacks, and return `has_results`. After an error, the next call continues.
 
     Raises:
@@ -66,13 +99,13 @@ async def fetch_results(notice: JobNotice, target: Path, get: Get, max_model_byt
             raise RefusedError(f"{name} has {file.size} bytes, more than {max_bytes}; {remedy}")
         await asyncio.to_thread(target.mkdir, parents=True, exist_ok=True)
         part = target / f".{name}.part"
-        with part.open("ab") as stream:
-            while (start := stream.tell()) < file.size:
-                end = min(start + PIECE_BYTES, file.size)
-                piece = await get(name, start, end)
-                if len(piece) != end - start:
-                    raise RefusedError(f"the hub has sent {len(piece)} bytes of {name} in place of {end - start}")
-                await asyncio.to_thread(stream.write, piece)
+        part.touch()
+        with part.open("r+b", buffering=0) as stream:
+            download = _FileDownload(file, stream)
+            try:
+                await fetch(name, download)
+            finally:
+                stream.truncate(download.leading_bytes)  # the next call tells by its length what has arrived
         await asyncio.to_thread(_finish_download, part, name, file.digest)
     return has_results(notice, target)
 

@@ -6,7 +6,8 @@ hub's address with the certificate authorities and the proxy for it. It follows 
 
 import os
 import ssl
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import lru_cache
 from http import HTTPStatus
@@ -23,9 +24,11 @@ from fedjob_client.settings import Settings
 from fedjob_protocol._codes import routes
 from fedjob_protocol._codes.errors import ProblemDetails, Refusal, quote
 from fedjob_protocol._codes.validation_errors import first_error
+from fedjob_protocol._federation.routes import SITE_HEADER
 from fedjob_protocol._http.authority import server_context
 from fedjob_protocol._http.proxies import Proxy
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._transfer.errors import TransferError, proxy_error
 from fedjob_protocol.wire import MAX_MESSAGE, printable
 
 MAX_ANSWER_BYTES: Final = 4 << 20
@@ -33,7 +36,7 @@ MAX_PROBLEM_BYTES: Final = 64 << 10
 CONNECT_SECONDS: Final = 10.0
 SILENCE_SECONDS: Final = 45.0
 TRY_SECONDS: Final = 600.0
-"""The limit of a whole request: long enough for a piece of a model on a slow line."""
+"""The limit of a whole request: long enough for a range of a model on a slow line."""
 
 _HOST_MISMATCH_CODES: Final = (62, 64)
 """OpenSSL's ``X509_V_ERR_HOSTNAME_MISMATCH`` and ``X509_V_ERR_IP_ADDRESS_MISMATCH``."""
@@ -42,11 +45,12 @@ Reply = TypeVar("Reply", bound=BaseModel)
 
 
 class HubError(ClientError):
-    """A request has failed. It has a ``code`` if the hub has refused it."""
+    """A request has failed. It has a ``code`` if the hub has refused it, and a ``status`` if a proxy has."""
 
-    def __init__(self, message: str, code: str | None = None) -> None:
+    def __init__(self, message: str, code: str | None = None, status: int | None = None) -> None:
         super().__init__(printable(message)[:MAX_MESSAGE])
         self.code = code
+        self.status = status
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,12 +100,39 @@ async def request(
         body = message.model_dump_json(by_alias=True, exclude_none=True).encode()
         all_headers["Content-Type"] = "application/json"
     all_headers.update(headers or {})
+    async with _response(session, route, method, path, all_headers, body) as response:
+        return await _read(response, most)
+
+
+@asynccontextmanager
+async def get_range(
+    session: aiohttp.ClientSession, route: Route, path: str, credential: str, headers: Mapping[str, str]
+) -> AsyncIterator[aiohttp.ClientResponse]:
+    """Yield the response to one request of a download; raise `TransferError`."""
+    try:
+        async with _response(session, route, "GET", path, {**headers, SITE_HEADER: credential}) as response:
+            yield response
+    except HubError as error:
+        if error.status is not None:
+            raise proxy_error(str(error), error.status) from error
+        raise TransferError(str(error), retryable=error.code is None, code=error.code) from error
+
+
+@asynccontextmanager
+async def _response(
+    session: aiohttp.ClientSession,
+    route: Route,
+    method: str,
+    path: str,
+    headers: Mapping[str, str],
+    body: bytes | None = None,
+) -> AsyncIterator[aiohttp.ClientResponse]:
     try:
         async with session.request(
             method,
             route.url + path,
             data=body,
-            headers=all_headers,
+            headers=headers,
             timeout=aiohttp.ClientTimeout(total=TRY_SECONDS, sock_connect=CONNECT_SECONDS, sock_read=SILENCE_SECONDS),
             allow_redirects=False,
             ssl=_context(route.authorities) if route.url.startswith("https://") else True,
@@ -111,7 +142,7 @@ async def request(
             routes.check_protocol(response.headers)
             if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
                 raise _refusal(route, response.status, await _read(response, MAX_PROBLEM_BYTES))
-            return await _read(response, most)
+            yield response
     except Refusal as refusal:
         raise HubError(refusal.detail, refusal.code) from None
     except (aiohttp.ClientError, OSError) as error:
@@ -149,7 +180,9 @@ def _refusal(route: Route, status: int, body: bytes) -> HubError:
     try:
         problem = ProblemDetails.model_validate_json(body)
     except ValidationError:
-        return HubError(f"{route.url} answers with status {status}; the hub may be down, or a proxy blocks it")
+        return HubError(
+            f"{route.url} answers with status {status}; the hub may be down, or a proxy blocks it", status=status
+        )
     return HubError(problem.detail, problem.code)
 
 

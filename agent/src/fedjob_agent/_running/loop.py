@@ -51,6 +51,7 @@ from fedjob_protocol._federation.site_api import AgentPoll, JobNotice, Notice
 from fedjob_protocol._messages.registration import POLL_SECONDS
 from fedjob_protocol._runtime.concurrency import cancel_all
 from fedjob_protocol._runtime.process import stop_on_signals, utc_now
+from fedjob_protocol._transfer.download import RangeDownload
 from fedjob_protocol._user_code.archive import MAX_ARCHIVE_BYTES
 
 WATCH_SECONDS: Final = 0.25
@@ -395,9 +396,9 @@ class Agent:
         policy = self._policy
         errors = []
         for job, target in wanted:
-            get = partial(self._fetch_range, job)
+            fetch = partial(self._fetch_file, job)
             try:
-                if policy and await fetch_results(job, target, get, policy.limits.max_model_bytes):
+                if policy and await fetch_results(job, target, fetch, policy.limits.max_model_bytes):
                     self._status.tell(job.uid, f"the results of job {job.name} are in {target}")
                     await self._reconsider()
             except (ClientError, OSError) as error:
@@ -422,11 +423,10 @@ class Agent:
             async with asyncio.timeout(SWEEP_SECONDS):
                 await self._member_ended.wait()
 
-    async def _fetch_range(self, job: JobNotice, file: JobFile, start: int, end: int) -> bytes:
+    async def _fetch_file(self, job: JobNotice, file: JobFile, download: RangeDownload) -> None:
         largest_file = max(listed.size for listed in job.files)
-        self._folder.check_room(2 * largest_file - start)  # the rest of it, and as much again for further jobs
-        path = routes.SITE_FILE_PATH.format(job=job.uid, file=file)
-        return await self._link.send("GET", path, headers={"Range": f"bytes={start}-{end - 1}"}, most=end - start)
+        self._folder.check_room(2 * largest_file - download.kept_bytes)  # the rest, and as much for further jobs
+        await self._link.fetch(routes.SITE_FILE_PATH.format(job=job.uid, file=file), download)
 
 
 async def _is_outdated(snapshot: OfferSnapshot, policy: SitePolicy) -> bool:

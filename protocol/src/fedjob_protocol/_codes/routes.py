@@ -46,6 +46,10 @@ PEER_HEADER: Final = "Fedjob-Peer"
 TRAINING_HEADER: Final = "Fedjob-Training"
 """`fedjob_protocol.aggregator_api.TrainingReport` as JSON in ASCII, at most `MAX_REPORT_BYTES`."""
 ROUND_HEADER: Final = "Fedjob-Round"
+LENGTH_HEADER: Final = "Fedjob-Length"
+"""Bytes of a whole file: of an upload in ranges, or of a download whose ``Content-Length`` a proxy may remove."""
+OFFSET_HEADER: Final = "Fedjob-Offset"
+"""The place in an upload of the first byte of a request."""
 
 MAX_REPORT_BYTES: Final = 7168
 """Proxies accept 8 KiB for a line of a header."""

@@ -92,7 +92,7 @@ class RegisteredAnswer(LazyModel):
     token: Annotated[str, Field(pattern=r"^[!-~]{1,1024}$")] | None = None
     """Credential for further requests; ``None`` if none is needed."""
     piece_bytes: _PieceBytes | None = Field(default=None, exclude_if=is_absent)
-    """Size of the pieces in which the server takes larger uploads; absent for a client without an index."""
+    """The largest range in which the server takes an upload; absent for a client without an index."""
 
 
 class ListedClient(BaseModel):

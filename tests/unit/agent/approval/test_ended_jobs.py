@@ -26,7 +26,7 @@ async def complete(site, analysis, model):
     hub = Hub({"model.safetensors": model})
     site.announce(analysis, state="Complete", files=hub.notice.files)
     for notice, target in SiteJobs(site.folder, Desk(site.folder)).review([site.notice], site.policy).uncollected:
-        await fetch_results(notice, target, hub.get, 100)
+        await fetch_results(notice, target, hub.download, 100)
 
 
 async def run(site, analysis, model):

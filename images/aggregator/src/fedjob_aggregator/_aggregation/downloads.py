@@ -97,19 +97,20 @@ class HalvedFile:
         self._head, self._placements = halved_header(self._checkpoint, halves)
         self.size = len(self._head) + self._placements[-1].end
 
-    def blocks(self, begin: int) -> Iterator[memoryview]:
-        """Yield the bytes from an offset on, each block in memory of its own."""
-        yield memoryview(self._head)[begin:]
+    def blocks(self, begin: int, end: int) -> Iterator[memoryview]:
+        """Yield the bytes between two offsets, each block in memory of its own."""
+        yield memoryview(self._head)[begin:end]
         position = max(begin - len(self._head), 0)
         for stored, sent in zip(self._checkpoint.placements, self._placements, strict=True):
             dtype = sent.spec.dtype
-            while position < sent.end:
+            while (wanted_bytes := min(sent.end, end - len(self._head)) - position) > 0:
                 element, skipped_bytes = divmod(position - sent.begin, dtype.bytes)
-                block = np.empty(min(SEND_BYTES // dtype.bytes, sent.spec.elements - element), dtype.numpy)
+                block_bytes = min(SEND_BYTES, skipped_bytes + wanted_bytes)
+                block = np.empty(math.ceil(block_bytes / dtype.bytes), dtype.numpy)
                 first = self._checkpoint.data_begin + stored.begin + element * stored.spec.dtype.bytes
                 self._fill(block, stored.spec.dtype, first)
-                yield block.view(np.uint8).data[skipped_bytes:]
-                position += block.nbytes - skipped_bytes
+                yield block.view(np.uint8).data[skipped_bytes:block_bytes]
+                position += block_bytes - skipped_bytes
 
     def close(self) -> None:
         """Close the checkpoint."""

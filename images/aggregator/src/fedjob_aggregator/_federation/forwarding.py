@@ -1,6 +1,6 @@
 """Forward the requests of a job's members to its aggregator. Only listed routes and headers pass.
 
-Sites can reach only the federation's hub. The hub keeps nothing of a transfer, so its restart costs only the pieces
+Sites can reach only the federation's hub. The hub keeps nothing of a transfer, so its restart costs only the ranges
 that are on their way.
 """
 
@@ -26,7 +26,7 @@ from fedjob_protocol._federation.routes import MEMBERS_ROOT, SITE_HEADER
 from fedjob_protocol._http.application import problem
 
 MAX_BODY_BYTES: Final = 1 << 20
-"""Members send larger uploads in pieces."""
+"""Members send larger uploads in ranges."""
 MAX_OPEN_REQUESTS: Final = 64
 """The limit for one member. It needs fewer than 20; the others are for connections that have died without a sign."""
 

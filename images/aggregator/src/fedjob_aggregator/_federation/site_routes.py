@@ -16,7 +16,7 @@ from fedjob_aggregator._federation.descriptions import BYTES, FILE, JOB, describ
 from fedjob_aggregator._federation.rates import RateLimit
 from fedjob_aggregator._federation.site_service import SiteService
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
-from fedjob_protocol._codes.routes import DIGEST_HEADER, REGISTER_PATH
+from fedjob_protocol._codes.routes import DIGEST_HEADER, LENGTH_HEADER, REGISTER_PATH
 from fedjob_protocol._federation import routes
 from fedjob_protocol._federation.catalogue import SiteOffer
 from fedjob_protocol._federation.job_scope import JobScope
@@ -144,6 +144,7 @@ def agent_routes(service: SiteService) -> APIRouter:
         """Return a file that the site's notice lists, or the part in the header `Range`."""
         path, info = service.file(_credential(request), request.path_params["job"], request.path_params["file"])
         headers = {DIGEST_HEADER: info.digest, "ETag": f'"{info.digest}"', "Cache-Control": "no-store"}
+        headers[LENGTH_HEADER] = str(info.size)
         return FileResponse(path, headers=headers, media_type="application/octet-stream")
 
     return router

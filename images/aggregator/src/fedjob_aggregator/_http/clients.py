@@ -41,7 +41,6 @@ from fedjob_protocol._http.application import (
     whole_number,
 )
 from fedjob_protocol._http.server import check_same_origin
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
 from fedjob_protocol._messages.registration import (
     POLL_SECONDS,
     ExternalGroups,
@@ -53,6 +52,7 @@ from fedjob_protocol._messages.registration import (
     RegisterRequest,
     body_limit,
 )
+from fedjob_protocol._transfer.upload import PIECE_BYTES
 from fedjob_protocol.aggregator_api import ClientReplacements, ReplacedClients
 
 MAX_REGISTRATION_BYTES: Final = 16 << 10

@@ -15,6 +15,7 @@ from fedjob_aggregator._service.leadership import Service
 from fedjob_protocol._codes import routes
 from fedjob_protocol._numerics.halves import key_of
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES
+from fedjob_protocol._transfer.plan import Span
 from fedjob_protocol.aggregator_api import CheckpointInfo, checkpoint_name
 
 INLINE_BYTES: Final = 256 << 10
@@ -40,20 +41,29 @@ async def model_response(service: Service, info: CheckpointInfo, request: Reques
     return file_response(service.store.folder / checkpoint_name(info.round), request, headers)
 
 
+def _range_of(request: Request, size: int, etag: str | None) -> Span | None:
+    """Return the range that a request asks for; ``None`` for the whole file. HTTP allows to ignore other forms."""
+    asked = re.fullmatch(r"bytes=([0-9]{1,19})-([0-9]{0,19})", request.headers.get("Range", ""))
+    if asked is None or request.headers.get("If-Range", etag) != etag:
+        return None
+    begin = int(asked[1])
+    end = min(int(asked[2]) + 1, size) if asked[2] else size
+    return (begin, end) if 0 < end - begin < size else None
+
+
 def _halved_response(file: HalvedFile, request: Request, headers: dict[str, str]) -> Response:
-    """Return the file, or its rest for a download that broke off. HTTP allows to ignore any other range."""
-    rest = re.fullmatch(r"bytes=([0-9]{1,19})-", request.headers.get("Range", ""))
-    is_same_file = request.headers.get("If-Range", headers["ETag"]) == headers["ETag"]
-    begin = int(rest[1]) if rest and is_same_file and int(rest[1]) < file.size else 0
-    headers["Content-Length"] = str(file.size - begin)
-    if begin:
-        headers["Content-Range"] = f"bytes {begin}-{file.size - 1}/{file.size}"
+    """Return the file, or a range of it."""
+    span = _range_of(request, file.size, headers["ETag"])
+    begin, end = span or (0, file.size)
+    headers |= {"Content-Length": str(end - begin), routes.LENGTH_HEADER: str(file.size)}
+    if span:
+        headers["Content-Range"] = f"bytes {begin}-{end - 1}/{file.size}"
 
     def blocks() -> Iterator[memoryview]:
         with closing(file):
-            yield from file.blocks(begin)
+            yield from file.blocks(begin, end)
 
-    status = HTTPStatus.PARTIAL_CONTENT if begin else HTTPStatus.OK
+    status = HTTPStatus.PARTIAL_CONTENT if span else HTTPStatus.OK
     return StreamingResponse(blocks(), status, headers, routes.SAFETENSORS_MEDIA_TYPE)
 
 
@@ -67,7 +77,10 @@ def file_response(path: Path, request: Request, headers: Mapping[str, str]) -> R
     if etag is not None and etag in request.headers.get("If-None-Match", ""):
         return Response(status_code=304, headers=headers)
     status = path.stat()
-    if status.st_size <= INLINE_BYTES and "Range" not in request.headers:
+    headers = {**headers, routes.LENGTH_HEADER: str(status.st_size)}
+    asked = request.headers.get("Range", "bytes=0-")
+    wants_all = asked.startswith("bytes=0-") and _range_of(request, status.st_size, etag) is None
+    if status.st_size <= INLINE_BYTES and wants_all:
         return Response(path.read_bytes(), 200, headers, routes.SAFETENSORS_MEDIA_TYPE)
     response = FileResponse(path, 200, headers, routes.SAFETENSORS_MEDIA_TYPE, stat_result=status)
     response.chunk_size = BLOCK_BYTES

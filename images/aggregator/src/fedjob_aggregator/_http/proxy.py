@@ -17,18 +17,21 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 from typing_extensions import override
 
-from fedjob_aggregator._http.server import BODY_EXTENSION, DirectBody
+from fedjob_aggregator._http.server import BODY_EXTENSION, Buffer, DirectBody
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.routes import OFFSET_HEADER
 from fedjob_protocol._http.application import read_body, while_connected
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES, PIECE_HEADER, PIECE_SECONDS
 from fedjob_protocol._privacy.tls import TlsError, verified
+from fedjob_protocol._transfer.upload import PIECE_BYTES, only_once
 
 CONNECT_SECONDS: Final = 3.0
 BLOCK_BYTES: Final = 1 << 20
 SMALL_BYTES: Final = 64 << 10
 """A body up to this size is read first, and goes on together with its headers."""
 MAX_HELD: Final = 32
-"""The most pieces that are held whole at a time, which avoids copying. Further ones are streamed, so none waits."""
+"""The most ranges that are held whole at a time, which avoids copying. Further ones are streamed, so none waits."""
+PIECE_SECONDS: Final = 120.0
+"""Time limit for a range that is held."""
 SILENCE_SECONDS: Final = 60.0
 _DROPPED: Final = frozenset({b"connection", b"expect", b"host", b"keep-alive", b"transfer-encoding", b"fedjob-peer"})
 """Headers that are not forwarded."""
@@ -64,7 +67,12 @@ class Forwarded(Response):
         self._name = name
         self._request: dict[str, Any] = {"method": method, "headers": headers, "data": body or None}
         if not isinstance(body, bytes):
-            self._request["middlewares"] = (_only_once,)
+            self._request["middlewares"] = (only_once,)  # the start of its body is gone
+
+    def shorten(self, length: int) -> None:
+        """Announce a shorter body than the headers do."""
+        headers = dict(self._request["headers"])
+        self._request["headers"] = headers | {"content-length": str(length)}
 
     @override
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -91,14 +99,6 @@ class Forwarded(Response):
             stream = StreamingResponse(response.content.iter_chunked(BLOCK_BYTES), response.status)
             stream.raw_headers = list(kept_headers(response.raw_headers))
             await stream.stream_response(send)
-
-
-async def _only_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Keep aiohttp from repeating a request on a new connection, since the start of its body is gone."""
-    try:
-        return await send(request)
-    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
-        raise aiohttp.ClientConnectionError(str(error)) from error
 
 
 @lru_cache(64)  # clients retry several times a second
@@ -131,11 +131,11 @@ class Upstreams:
         """
         length = int(request.headers.get("Content-Length", "0"))
         direct = request.scope.get("extensions", {}).get(BODY_EXTENSION)  # receives a large body without copies
-        if length <= SMALL_BYTES:
+        if direct and length <= PIECE_BYTES and self._num_held < MAX_HELD:
+            await self._pass_whole(request, direct["body"], length, forwarded, send)
+        elif length <= SMALL_BYTES:
             body = await read_body(request, SMALL_BYTES)
             await while_connected(request, forwarded(body).exchange(self._session, send))
-        elif direct and length <= PIECE_BYTES and self._num_held < MAX_HELD:
-            await self._pass_whole(request, direct["body"], forwarded, send)
         else:
             blocks = _Blocks(request)
             # Watching for a disconnection reads the request's messages, and must not take those of the body.
@@ -143,15 +143,23 @@ class Upstreams:
             await while_connected(watched, forwarded(blocks).exchange(self._session, send))
 
     async def _pass_whole(
-        self, request: Request, body: DirectBody, forwarded: Callable[[Body], Forwarded], send: Send
+        self, request: Request, body: DirectBody, length: int, forwarded: Callable[[Body], Forwarded], send: Send
     ) -> None:
-        """Pass a body on once it has arrived whole; a piece even if the member's connection ends meanwhile."""
+        """Pass a body on once it has arrived whole; of a range all that has arrived when the connection ends."""
         self._num_held += 1
         try:
             async with asyncio.timeout(PIECE_SECONDS) as limit:
-                content = await body.whole()
-                exchange = forwarded(_after_headers(content)).exchange(self._session, send)
-                if PIECE_HEADER in request.headers:
+                is_range = OFFSET_HEADER in request.headers
+                buffer = Buffer(length)
+                try:
+                    await body.into(buffer, length)
+                except Refusal:
+                    if not is_range or not buffer.received_bytes:
+                        raise
+                passed = forwarded(_after_headers(buffer.memory[: buffer.received_bytes]))
+                passed.shorten(buffer.received_bytes)
+                exchange = passed.exchange(self._session, send)
+                if is_range:
                     await exchange
                 else:  # a whole upload may wait at the aggregator until the round's deadline
                     limit.reschedule(None)

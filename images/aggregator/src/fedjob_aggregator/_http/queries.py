@@ -13,8 +13,8 @@ from pydantic import ValidationError
 from starlette.requests import Request
 from starlette.responses import Response
 
-from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
-from fedjob_aggregator._http.v1 import MAX_CLIENT, UPLOAD_HEADERS, body_of, parse_headers
+from fedjob_aggregator._http.ranged_upload import serve_upload
+from fedjob_aggregator._http.v1 import MAX_CLIENT, UPLOAD_HEADERS, parse_headers
 from fedjob_aggregator._rounds.admission import Sender, TaskReference
 from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
@@ -57,7 +57,6 @@ _PARAMETERS: Final = [
 def query_routes(service: Service) -> APIRouter:
     """Return the routes of parties."""
     router = APIRouter(tags=["v1"])
-    pieces = PiecewiseUploads()
     desk = service.queries
 
     async def following(sender: Sender, number: int, seconds: float) -> Response:
@@ -77,11 +76,11 @@ def query_routes(service: Service) -> APIRouter:
 
         async def take(headers: UploadHeaders, body: RequestBody) -> Response:
             await desk.answer(sender, number, headers, body)
-            if body.is_resumable:  # it came in pieces, and the party asks for the next query with GET
+            if body.ranged:  # the party asks for the next query with GET
                 return Response(status_code=HTTPStatus.NO_CONTENT)
             return await following(sender, number, HOLD_SECONDS)
 
-        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
+        return await serve_upload(request, parse_headers(request.headers), take)
 
     @router.get(routes.QUERY_PATH, **_described(has_body=False))
     async def await_query(request: Request) -> Response:

@@ -21,13 +21,15 @@ from typing_extensions import override
 from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from fedjob_aggregator._http.certificate import ServedCertificate
-from fedjob_aggregator._uploads.reception import SMALL_BODY_BYTES, Reception
+from fedjob_aggregator._uploads.partial import Receiving
+from fedjob_aggregator._uploads.reception import SMALL_BODY_BYTES
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
+from fedjob_protocol._codes.routes import OFFSET_HEADER
 from fedjob_protocol._http.server import BoundedProtocol
 from fedjob_protocol._runtime.system import IS_UNIX
 
 BODY_EXTENSION: Final = "fedjob.body"
-"""Key in the request's ``extensions``: ``{"body": DirectBody}`` if the body is large."""
+"""Key in the request's ``extensions``: ``{"body": DirectBody}`` if the body is large, or a range."""
 SCRATCH_BYTES: Final = 256 << 10
 RENEW_SECONDS: Final = 60.0
 """Interval between checks whether there is a new certificate."""
@@ -65,8 +67,10 @@ class AggregatorProtocol(BoundedProtocol):
         if self.expect_100_continue:
             # If the request is refused before "100 Continue", the body may come or not, so the connection ends.
             self.cycle.keep_alive = False
-        length = dict(self.headers).get(b"content-length", b"0")
-        if not is_pipelined and length.isdigit() and int(length) > SMALL_BODY_BYTES:
+        headers = dict(self.headers)
+        length = headers.get(b"content-length", b"0")
+        small_bytes = 0 if OFFSET_HEADER.lower().encode() in headers else SMALL_BODY_BYTES  # a range counts in part
+        if not is_pipelined and length.isdigit() and int(length) > small_bytes:
             self.scope["extensions"] = {
                 BODY_EXTENSION: {"body": DirectBody(self, int(length), keeps_alive=keeps_alive)}
             }
@@ -83,8 +87,8 @@ class AggregatorProtocol(BoundedProtocol):
         self.cycle.message_event.set()
 
 
-class _Buffer:
-    """Memory that takes a whole body, in place of a `Reception`."""
+class Buffer:
+    """Memory that takes a whole body, as a reception."""
 
     def __init__(self, length: int) -> None:
         self.memory = np.empty(length, dtype=np.uint8).data
@@ -107,17 +111,11 @@ class DirectBody(asyncio.BufferedProtocol):
         self._http = http
         self._keeps_alive = keeps_alive
         self._remaining = length
-        self._reception: Reception | _Buffer | None = None
+        self._reception: Receiving | None = None
         self._wake = asyncio.Event()
         self._scratch = memoryview(b"")
 
-    async def whole(self) -> memoryview:
-        """Return the body, whose length the caller has checked; raise as `into`."""
-        buffer = _Buffer(self._remaining)
-        await self.into(buffer, self._remaining)
-        return buffer.memory
-
-    async def into(self, reception: Reception | _Buffer, length: int) -> None:
+    async def into(self, reception: Receiving, length: int) -> None:
         """Move the whole body into a reception.
 
         Raises:

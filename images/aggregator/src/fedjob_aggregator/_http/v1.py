@@ -22,9 +22,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from fedjob_aggregator._aggregation.next_model import tensors_in
-from fedjob_aggregator._http.chunked_upload import PiecewiseUploads
 from fedjob_aggregator._http.models import file_response, model_headers, model_response
-from fedjob_aggregator._http.server import BODY_EXTENSION
+from fedjob_aggregator._http.ranged_upload import body_of, serve_upload
 from fedjob_aggregator._service.leadership import Service
 from fedjob_aggregator._storage.steps import step_file
 from fedjob_aggregator._uploads.reception import RequestBody, UploadHeaders
@@ -40,13 +39,11 @@ from fedjob_protocol._http.application import (
     describe,
     described,
     parameter,
-    read_body,
     read_message,
     round_of,
     wait_seconds,
     whole_number,
 )
-from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER
 from fedjob_protocol._messages.partial_sums import MAX_ENTRY_BYTES, SUM_MEDIA_TYPE, SumReceipt
 from fedjob_protocol._messages.party_api import ReadyReport
 from fedjob_protocol._numerics.tensors import sha256_of
@@ -83,10 +80,10 @@ UPLOAD_HEADERS: Final = [
     for name, field in UploadHeaders.model_fields.items()
     if field.description
 ]
-_PIECE_HEADERS: Final = [
+_RANGE_HEADERS: Final = [
     *UPLOAD_HEADERS,
-    parameter(LENGTH_HEADER, "header", "Length of an upload in pieces. Without a piece, 202 tells which have arrived."),
-    parameter(PIECE_HEADER, "header", "Number of the piece in the body, from 0; the answer is 204."),
+    parameter(routes.LENGTH_HEADER, "header", "Length of an upload in ranges; 202 tells which bytes have arrived."),
+    parameter(routes.OFFSET_HEADER, "header", "Place of the body in it. A request without one opens or completes it."),
 ]
 
 SUM_BODY: Final[Mapping[str, Any]] = {
@@ -121,12 +118,6 @@ def parse_headers(headers: Headers) -> UploadHeaders:
         raise Refusal(ErrorCode.BAD_REQUEST, describe(error)) from None
 
 
-def body_of(request: Request) -> RequestBody:
-    """Return the ways to receive an upload's body: ``read`` it whole, or if it is large ``move`` it without copies."""
-    large = request.scope.get("extensions", {}).get(BODY_EXTENSION)
-    return RequestBody(read=partial(read_body, request), move=None if large is None else large["body"].into)
-
-
 async def _take_update(
     service: Service, number: int, client: int, headers: UploadHeaders, body: RequestBody
 ) -> Response:
@@ -147,11 +138,12 @@ async def _take_masked(
 def v1_routes(service: Service) -> APIRouter:
     """Return the routes of ``/v1``."""
     router = APIRouter(tags=["v1"])
-    pieces = PiecewiseUploads()
-    _add_client_routes(router, service, pieces)
-    _add_secure_routes(router, service, pieces)
-    for add in (_add_model_routes, _add_reading_routes, _add_operator_routes, _add_replication_routes):
-        add(router, service)
+    _add_client_routes(router, service)
+    _add_secure_routes(router, service)
+    _add_model_routes(router, service)
+    _add_reading_routes(router, service)
+    _add_operator_routes(router, service)
+    _add_replication_routes(router, service)
     return router
 
 
@@ -174,14 +166,14 @@ def _add_operator_routes(router: APIRouter, service: Service) -> None:
         return answer(await service.evaluate(round_of(request), evaluation))
 
 
-def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
+def _add_client_routes(router: APIRouter, service: Service) -> None:
     @router.put(
-        routes.UPDATE_PATH, **described(Accepted, body=UPLOAD_BODY, parameters=[ROUND, CLIENT, *_PIECE_HEADERS])
+        routes.UPDATE_PATH, **described(Accepted, body=UPLOAD_BODY, parameters=[ROUND, CLIENT, *_RANGE_HEADERS])
     )
     async def upload(request: Request) -> Response:
         """Upload a delta in float32, or in round 0 the initial model. The same bytes again change nothing."""
         take = partial(_take_update, service, round_of(request), client_of(request))
-        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
+        return await serve_upload(request, parse_headers(request.headers), take)
 
     hosted = parameter("clients", "path", "First and last client of the host, such as `250-499`.", kind="string")
 
@@ -205,7 +197,7 @@ def _add_client_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
         return answer(service.view(round_number))
 
 
-def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUploads) -> None:
+def _add_secure_routes(router: APIRouter, service: Service) -> None:
     party = parameter("client", "path", "Index of the party: of the client, or of a host's first one.")
     body = {"required": True, "content": {MASKED_MEDIA_TYPE: SUM_BODY["content"][SUM_MEDIA_TYPE]}}
 
@@ -221,11 +213,11 @@ def _add_secure_routes(router: APIRouter, service: Service, pieces: PiecewiseUpl
         service.report_ready(round_of(request), report)
         return answer(Status(status="ready"))
 
-    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *_PIECE_HEADERS]))
+    @router.put(routes.MASKED_PATH, **described(Status, body=body, parameters=[ROUND, party, *_RANGE_HEADERS]))
     async def upload_masked(request: Request) -> Response:
         """Upload a party's masked input. The same bytes again change nothing."""
         take = partial(_take_masked, service, round_of(request), client_of(request))
-        return await pieces.serve(request, parse_headers(request.headers), body_of(request), take)
+        return await serve_upload(request, parse_headers(request.headers), take)
 
     @router.put(routes.SEEDS_PATH, **described(RoundView, takes=Seeds, parameters=[ROUND]))
     async def unmask(request: Request) -> Response:

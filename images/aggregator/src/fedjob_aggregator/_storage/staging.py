@@ -2,11 +2,13 @@
 
 A *sink* holds the body of one upload until it is added to the round's sums. It is filled on the event loop and drained,
 block by block, by one worker thread at a time. Once it is full, the thread that adds it can read its bytes again.
+An upload in ranges fills its sink in any order, through `Sink.window` or `Sink.write_at`.
 """
 
 import asyncio
 import shutil
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -58,11 +60,30 @@ class Sink:
         self._received = 0
         self._taken = 0
         self._stored_blocks = 0
+        self._placed_bytes = 0
+        self._seeking = threading.Lock()
+
+    @property
+    def is_in_memory(self) -> bool:
+        """True if it has no file."""
+        return self._file is None
 
     @property
     def stored_bytes(self) -> int:
         """The length of the file so far."""
-        return min(self._stored_blocks * self._block_bytes, self.total_bytes)
+        return min(self._stored_blocks * self._block_bytes + self._placed_bytes, self.total_bytes)
+
+    def window(self, begin: int, end: int) -> memoryview | None:
+        """Return the memory of a range; ``None`` if the body is in a file."""
+        return self._memory[begin:end] if self._file is None else None
+
+    def write_at(self, offset: int, block: memoryview) -> None:
+        """Write bytes into the file, in any thread. Raises `OSError`."""
+        assert self._file is not None
+        with self._seeking:
+            self._file.seek(offset)
+            write_all(self._file.write, block)
+            self._placed_bytes += len(block)
 
     def space(self) -> memoryview:
         """Return the memory for the next bytes; empty while both blocks before a file are full."""
@@ -146,6 +167,8 @@ class StagingArea:
         self._spares: list[memoryview] = []
         """Unused pieces of memory, all of one size."""
         self._freed = asyncio.Event()
+        self.when_full: Callable[[], None] = lambda: None
+        """May close a sink. It is called while a body has room neither in memory nor on the volume."""
 
     def expect(self, update_bytes: int) -> None:
         """Prepare for updates of up to this size."""
@@ -159,6 +182,8 @@ class StagingArea:
         is_overdue = False
         while not self._has_room(total_bytes, is_overdue=is_overdue):
             self._freed.clear()
+            if is_overdue:
+                self.when_full()
             is_overdue = True
             with suppress(TimeoutError):
                 async with asyncio.timeout(PATIENCE_SECONDS):

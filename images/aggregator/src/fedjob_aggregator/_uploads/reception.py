@@ -3,7 +3,7 @@
 Each client has one upload at a time. A new one replaces an older one, so that a client that restarts after a crash need
 not wait for its dead connection.
 
-A body is staged in a `Sink`.
+A body is staged in a `Sink`. One that comes in ranges waits in `partial` until it is whole.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from itertools import islice
 from typing import Annotated, Final
@@ -24,6 +24,7 @@ from fedjob_aggregator._rounds.admission import TaskReference
 from fedjob_aggregator._rounds.state import Attempt, weight
 from fedjob_aggregator._storage.staging import Sink, StagingArea
 from fedjob_aggregator._uploads.masked import MaskedInputVerifier
+from fedjob_aggregator._uploads.partial import PartialUpload, PartialUploads, Ranged, Receiving
 from fedjob_aggregator._uploads.rounded import RoundedCheck
 from fedjob_aggregator._uploads.sums import MaskedVerifier, SumVerifier
 from fedjob_aggregator._uploads.verification import (
@@ -61,8 +62,6 @@ INLINE_ANSWER_BYTES: Final = 4 << 20
 """The largest answer to a query that is handled on the event loop. Answers are only hashed and added."""
 BLOCKS_PER_TURN: Final = 8
 """Blocks of one upload after which a worker thread turns to the next upload."""
-_PAUSE_FACTOR: Final = 5
-"""An upload in pieces may pause for this many times the idle time, which outlasts the restart of a hub."""
 
 
 # Headers
@@ -202,10 +201,10 @@ class RequestBody:
 
     read: Callable[[], Awaitable[bytes]]
     """Returns a small body."""
-    move: Callable[[Reception, int], Awaitable[None]] | None
+    move: Callable[[Receiving, int], Awaitable[None]] | None
     """Moves a body of this length into a reception; ``None`` while an earlier request of the connection is answered."""
-    is_resumable: bool = False
-    """True if it comes in pieces, and so outlasts its connections."""
+    ranged: Ranged | None = None
+    """Set if the upload comes in ranges, and so outlasts its connections."""
 
 
 class Incoming:
@@ -215,6 +214,12 @@ class Incoming:
         self.received_bytes = 0
         self._task = asyncio.current_task()
         self._refusal: Refusal | None = None
+        self.partial: PartialUpload | None = None
+        """Its bytes, once all its ranges have arrived."""
+
+    def count(self, received_bytes: int) -> None:
+        """Note the bytes that its request has brought."""
+        self.received_bytes = received_bytes
 
     def interrupt(self, refusal: Refusal) -> None:
         """Cancel the upload and answer with this refusal."""
@@ -243,7 +248,7 @@ class UploadReceiver:
         self._area = area
         self._kernels = kernels
         self._upload_limit = asyncio.Semaphore(max_uploads)
-        self._max_uploads = max_uploads
+        self._partials = PartialUploads(area, idle_seconds)
         self._idle_seconds = idle_seconds
         self._workers = ThreadPoolExecutor(max_workers=os.cpu_count() or 1, thread_name_prefix="verify")
         self._incoming: dict[int | range, Incoming] = {}
@@ -255,8 +260,6 @@ class UploadReceiver:
         """The length that the last upload of the initial model has announced."""
         self._base: Base | None = None
         self._rounding: Rounding | None = None
-        self._num_waiting = 0
-        """Uploads for which the staging area has no room yet."""
 
     def expect(self, tensors: TensorSchema) -> None:
         """Prepare for updates of this model, before a round says what it asks for."""
@@ -279,8 +282,14 @@ class UploadReceiver:
             self._area.expect(self._max_delta_bytes)
             self._kernels.prepare(upload.total_bytes)
 
+    def end_round(self) -> None:
+        """Free the room of the uploads that have arrived in part."""
+        self._partials.drop_all()
+
     def stop_all(self, refusal: Refusal) -> None:
-        """Cancel all uploads in progress and answer with this refusal."""
+        """Cancel all uploads in progress and answer with this refusal. Ranges outlive the end of an attempt."""
+        if refusal.code is not ErrorCode.ROUND_CLOSED:
+            self.end_round()
         for incoming in list(self._incoming.values()):
             incoming.interrupt(refusal)
 
@@ -296,8 +305,7 @@ class UploadReceiver:
         length, examples = _check_headers(headers, max_bytes)
         if attempt.round == 0:
             self.initial_bytes = length
-        async with self._upload_slot(client, incoming):
-            started = time.monotonic()
+        async with self._upload_slot(client, body, incoming) as started:
             base = self._base
             rounding = self._rounding
             check = self._check(attempt.spec, examples)
@@ -333,8 +341,7 @@ class UploadReceiver:
         clients = reach_of(host, attempt.spec.shared_ranges)
         max_bytes = SUM_BYTES * self._delta.elements + MAX_ENTRY_BYTES * min(len(clients), len(attempt.participants))
         length, _ = _check_headers(headers, max_bytes, SUM_MEDIA_TYPE)
-        async with self._upload_slot(host, incoming):
-            started = time.monotonic()
+        async with self._upload_slot(host, body, incoming) as started:
             verifier = SumVerifier(self._delta.elements, attempt.sum_rule, clients)
             entries, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         seconds = time.monotonic() - started
@@ -356,7 +363,7 @@ class UploadReceiver:
         if length != expected:
             detail = f"the masked input has {length} bytes, round {attempt.round} needs {expected}"
             raise Refusal(ErrorCode.WRONG_SHAPE, detail)
-        async with self._upload_slot(party, incoming):
+        async with self._upload_slot(party, body, incoming):
             _, staged = await self._verified(headers.digest, verifier, length, body, incoming)
         return verifier.upload(staged)
 
@@ -371,22 +378,30 @@ class UploadReceiver:
         length, _ = _check_headers(headers, expected, ANSWER_MEDIA_TYPE)
         if length != expected:
             raise Refusal(ErrorCode.WRONG_SHAPE, f"the answer has {length} bytes, its query needs {expected}")
-        async with self._upload_slot(party, incoming):
+        async with self._upload_slot(party, body, incoming):
             is_inline = length <= INLINE_ANSWER_BYTES
             verifier = MaskedVerifier()
             _, staged = await self._verified(headers.digest, verifier, length, body, incoming, is_inline=is_inline)
             return staged
 
     @asynccontextmanager
-    async def _upload_slot(self, sender: int | range, incoming: Incoming) -> AsyncIterator[None]:
-        """Replace an older upload of a client or host, and wait until there is room for this one."""
-        older = self._incoming.get(sender)
-        if older is not None:
-            older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
-        self._incoming[sender] = incoming
+    async def _upload_slot(self, sender: int | range, body: RequestBody, incoming: Incoming) -> AsyncIterator[float]:
+        """Replace an older upload of a client or host, and wait for a slot; yield when the transfer began.
+
+        Raises:
+            IncompleteError: The upload comes in ranges, and this request does not complete it.
+        """
+        if body.ranged is None:
+            self._partials.drop(sender)
+        gathered = self._partials.whole(sender, body.ranged, incoming.count) if body.ranged else nullcontext()
         try:
-            async with self._upload_limit:
-                yield
+            async with gathered as incoming.partial:
+                older = self._incoming.get(sender)
+                if older is not None:
+                    older.interrupt(Refusal(ErrorCode.TRUNCATED, "a newer upload of this client replaced it"))
+                self._incoming[sender] = incoming
+                async with self._upload_limit:
+                    yield incoming.partial.began if incoming.partial else time.monotonic()
         except asyncio.CancelledError:
             refusal = incoming.interrupted()
             if refusal is None:
@@ -425,6 +440,10 @@ class UploadReceiver:
         is_inline: bool = False,
     ) -> tuple[Content_co, Sink]:
         """Receive a body, and return the verifier's result with the staged bytes. ``is_inline`` avoids threads."""
+        if incoming.partial is not None:
+            assert incoming.partial.sink is not None
+            await self._feed(verifier, incoming.partial.sink)
+            return verifier.finish(digest), incoming.partial.sink
         if length <= SMALL_BODY_BYTES:
             content = memoryview(await body.read())
             incoming.received_bytes = length
@@ -432,18 +451,14 @@ class UploadReceiver:
             return verifier.finish(digest), Sink(length, content)
         if body.move is None:
             raise Refusal(ErrorCode.BAD_REQUEST, "send a large update after the answer to the previous request")
-        self._num_waiting += 1
         try:
             await self._area.wait_for_room(length)
             sink = self._area.open(length)
         except OSError as error:
             raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be staged: {error}") from error
-        finally:
-            self._num_waiting -= 1
         stays_on_loop = is_inline and len(sink.space()) == length  # the whole body fits into the sink's memory
         reception = Reception(sink, verifier, workers=None if stays_on_loop else self._workers)
-        watch_for_silence = self._watch_pieces if body.is_resumable else self._watch
-        watch = asyncio.create_task(watch_for_silence(reception, incoming))
+        watch = asyncio.create_task(self._watch(reception, incoming))
         try:
             await body.move(reception, length)
             await reception.room()
@@ -466,21 +481,20 @@ class UploadReceiver:
         detail = f"nothing arrived for {self._idle_seconds:g} s after {seen} bytes"
         incoming.interrupt(Refusal(ErrorCode.TRUNCATED, detail))
 
-    async def _watch_pieces(self, reception: Reception, incoming: Incoming) -> None:
-        """Cancel an upload whose pieces have stopped; much sooner if another one waits for its place."""
-        seen = 0
-        silence = 0.0
-        step = self._idle_seconds / 4
-        while silence < self._longest_pause():
-            await asyncio.sleep(step)
-            is_silent = reception.received_bytes == seen and bool(reception.space())
-            silence = silence + step if is_silent else 0.0
-            seen = reception.received_bytes
-        incoming.interrupt(Refusal(ErrorCode.TRUNCATED, f"no piece arrived for {silence:g} s after {seen} bytes"))
+    async def _feed(self, verifier: BodyVerifier[object], sink: Sink) -> None:
+        """Pass a whole body to its verifier, in a thread."""
 
-    def _longest_pause(self) -> float:
-        others_wait = len(self._incoming) > self._max_uploads or self._num_waiting > 0
-        return self._idle_seconds * (0.5 if others_wait else _PAUSE_FACTOR)
+        def feed() -> None:
+            for block in sink.blocks(0, sink.total_bytes):
+                verifier.feed(block)
+
+        feeding = asyncio.get_running_loop().run_in_executor(self._workers, feed)
+        try:
+            await asyncio.shield(feeding)
+        except OSError as error:
+            raise Refusal(ErrorCode.STORAGE_FULL, f"the upload cannot be read: {error}") from error
+        finally:
+            await asyncio.wait([feeding])  # after an interruption, the next request reads the same file
 
 
 def _contribution(entry: SumEntry, attempt: Attempt, transfer_seconds: float) -> Contribution:

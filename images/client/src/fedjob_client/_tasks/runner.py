@@ -35,6 +35,7 @@ from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._messages.client_api import TaskState
 from fedjob_protocol._runtime.concurrency import wait_while
 from fedjob_protocol._steps.api import StepTask, StepView
+from fedjob_protocol._transfer.errors import is_logged
 
 WARNING_SECONDS: Final = 1.0
 """Time before the deadline at which a client that holds the others up is named; at most a tenth of the deadline."""
@@ -240,6 +241,8 @@ class Runner:
                 await asyncio.sleep(pause)
             event = await self._perform()
         except TransferError as error:
+            if error.retryable and is_logged(self.task.failures + 1):
+                _log.warning("%s: try %d failed: %s", self.work.title, self.task.failures + 1, error.message)
             event = machine.TransferFailed(now=now(), retryable=error.retryable, message=error.message, code=error.code)
         except Exception as error:  # noqa: BLE001 - a bug of the client must not stop the round
             failure = self._crash(error)

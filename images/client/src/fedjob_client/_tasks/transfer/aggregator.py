@@ -21,7 +21,7 @@ from fedjob_client._policy.outgoing import OTHER, Outgoing
 from fedjob_client._tasks.machine import pause_seconds
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.transfer.body import Body, LazyBody
-from fedjob_client._tasks.transfer.connection import SILENCE_SECONDS, Connection
+from fedjob_client._tasks.transfer.connection import SHORTEST_TRY_SECONDS, SILENCE_SECONDS, Connection
 from fedjob_client._tasks.transfer.download import Download
 from fedjob_client._tasks.transfer.model_cache import ModelCache
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm
@@ -40,6 +40,7 @@ from fedjob_protocol._numerics.tensors import xxh3_of
 from fedjob_protocol._privacy.secure_api import MASKED_MEDIA_TYPE
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._steps.query_format import MAX_QUERY_BYTES
+from fedjob_protocol._transfer.download import FAR, NEAR
 from fedjob_protocol.aggregator_api import FailureReport, TrainingReport
 
 __all__ = ["Transfer", "TransferError", "open_session", "training_header"]
@@ -76,7 +77,7 @@ class Transfer(Connection):
         self.max_model_bytes = sys.maxsize
         """Largest model that a member downloads, whatever its server says."""
         self._broken_download: Download | None = None
-        """A member's last download, if it broke off."""
+        """The last download, if it broke off."""
 
     @property
     def model(self) -> LoadedModel | None:
@@ -139,7 +140,7 @@ class Transfer(Connection):
         return download.data, download.digest
 
     async def _download(self, model: ModelOrigin, seconds: float, form: ModelForm) -> Download:
-        """Fetch a file. After a break, a member resumes it: at once if bytes arrived, otherwise in the next call."""
+        """Fetch a file. If this call fails or is cancelled, the next one for that file goes on."""
         headers = {"Accept-Encoding": "identity", **self._token_header()}
         if model.token is not None:
             headers[routes.TOKEN_HEADER] = model.token  # instead of the client's own
@@ -147,29 +148,22 @@ class Transfer(Connection):
         is_member = bool(self._roots)
         is_of_other_job = model.token and model.digest and not is_member  # from model.initFrom.federatedJob
         other_job = model if is_of_other_job else None
-        clock = asyncio.get_running_loop().time
-        download = Download(model, min(model.max_model_bytes, self.max_model_bytes), form)
+        download = Download(model, min(model.max_model_bytes, self.max_model_bytes), form, FAR if is_member else NEAR)
         broken = self._broken_download
         if broken is not None and (broken.model, broken.form) == (model, form):
             download = broken
         self._broken_download = broken = None
-        deadline = clock() + seconds
-        while True:
-            bytes_before = download.kept_bytes
-            range_headers = headers | download.headers()
-            try:
-                async with self._request(
-                    "GET", url, range_headers, seconds=deadline - clock(), other_job=other_job
-                ) as response:
-                    await download.read(response)
-                break
-            except TransferError as error:
-                if not is_member or not error.retryable:
-                    raise
-                has_progressed = download.kept_bytes > bytes_before
-                if not has_progressed or clock() >= deadline:
-                    self._broken_download = download
-                    raise
+        headers |= download.headers()
+        try:
+            await download.fetch(
+                lambda further: self._request(
+                    "GET", url, {**headers, **further}, seconds=math.inf, other_job=other_job
+                ),
+                max(seconds, SHORTEST_TRY_SECONDS),
+            )
+        except (TransferError, asyncio.CancelledError):
+            self._broken_download = download
+            raise
         self._recorder.received_bytes.inc(len(download.data))
         download.verify()
         return download
@@ -221,12 +215,11 @@ class Transfer(Connection):
         query = None
         # The aggregator holds its response until the next query is there. That wait may run past the deadline.
         seconds = max(seconds, 0) + 2 * HOLD_SECONDS
-        goes_in_pieces = self.piece_bytes is not None and body.size > self.piece_bytes
-        if goes_in_pieces:
+        if self._goes_in_ranges(body):
             await self._put(url, headers, body, seconds=seconds, about=about)
         else:
-            async with self._request(
-                "PUT", self._url(url), headers, body, seconds=seconds, about=about, expect_bytes=EXPECT_ANSWER_BYTES
+            async with self._put_whole(
+                self._url(url), headers, body, seconds=seconds, about=about, expect_bytes=EXPECT_ANSWER_BYTES
             ) as response:
                 query = await _query_in(response)
         self._recorder.sent_bytes.inc(body.size)

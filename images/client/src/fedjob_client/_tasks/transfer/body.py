@@ -22,12 +22,22 @@ class LazyBody:
     examples: int = 0
     report: TrainingReport = field(default_factory=TrainingReport)
 
-    def piece(self, begin: int, end: int) -> "LazyBody":
-        """Return the body between two offsets. It keeps the digest of the whole."""
-        return replace(self, size=end - begin, read=lambda first, last: self.read(begin + first, begin + last))
-
 
 Body: TypeAlias = EncodedUpdate | LazyBody
+
+
+def piece_of(body: Body, begin: int, end: int) -> Body:
+    """Return the body between two offsets, without a copy. It keeps the digest of the whole."""
+    if isinstance(body, LazyBody):
+        read = body.read
+        return replace(body, size=end - begin, read=lambda first, last: read(begin + first, begin + last))
+    blocks = []
+    offset = 0
+    for block in body.blocks:
+        if offset < end and begin < offset + len(block):
+            blocks.append(memoryview(block)[max(begin - offset, 0) : end - offset])
+        offset += len(block)
+    return replace(body, blocks=tuple(blocks), size=end - begin)
 
 
 async def blocks_of(body: Body) -> AsyncIterator[bytes | memoryview]:

@@ -10,6 +10,7 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 from urllib.parse import urlsplit
@@ -19,18 +20,18 @@ from pydantic import ValidationError
 
 from fedjob_client._policy.certificate_dates import remedy_for_dates
 from fedjob_client._policy.outgoing import OTHER, Outgoing
-from fedjob_client._tasks.transfer.body import Body
-from fedjob_client._tasks.transfer.chunked_upload import PieceRequests, PieceSender
+from fedjob_client._tasks.transfer.body import Body, piece_of
 from fedjob_client._tasks.transfer.responses import TransferError, read_answer, read_bounded, refusal_of
 from fedjob_client._tasks.transfer.session import only_https, payload_of
 from fedjob_client._training.encoding import encoded_bytes
 from fedjob_protocol._codes import routes
 from fedjob_protocol._federation.routes import SITE_HEADER
 from fedjob_protocol._http.proxies import Proxy
-from fedjob_protocol._messages.chunked_upload import LENGTH_HEADER, PIECE_HEADER, PIECE_SECONDS, PiecesView
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._privacy.tls import TlsError, verified
 from fedjob_protocol._runtime.process import utc_now
+from fedjob_protocol._transfer.plan import LEAST_BYTES, Span
+from fedjob_protocol._transfer.upload import Arrived, RangeUpload
 
 EXPECT_BYTES: Final = 1 << 20
 """Larger updates are sent with ``Expect: 100-continue``, so that a refused one costs nothing."""
@@ -52,7 +53,9 @@ class Connection:
         self.site_pass: str | None = None
         """The credential by which the server of a federation knows a member's site."""
         self.piece_bytes: int | None = None
-        """Size of the pieces of a member's uploads, once it has registered."""
+        """The largest range of a member's uploads, once it has registered."""
+        self._unfinished: dict[str, RangeUpload] = {}
+        """The last upload in ranges by its digest, until it is accepted."""
         self.proxies: Mapping[str, Proxy] = {}
         """Proxies of a member, by the URL of its server."""
         self._write_line: Callable[[Outgoing, str, int, str], None] | None = None
@@ -101,41 +104,67 @@ class Connection:
             return await read_bounded(response, most)
 
     async def _put(self, url: str, headers: Mapping[str, str], body: Body, *, seconds: float, about: Outgoing) -> None:
-        """Upload a body to the URL in a task, in pieces if it is a member's and large."""
+        """Upload a body to the URL in a task, in ranges if it is a member's, and large or has failed before."""
         url = self._url(url)
-        if self.piece_bytes is not None and body.size > self.piece_bytes:
-            sender = PieceSender(body, self.piece_bytes, self._piece_requests(url, headers, body, about))
-            await sender.run(max(seconds, SHORTEST_TRY_SECONDS))
+        if not self._goes_in_ranges(body):
+            is_member = self.piece_bytes is not None
+            seconds = min(seconds, SILENCE_SECONDS) if is_member else seconds  # its connection may be dead
+            async with self._put_whole(url, headers, body, seconds=seconds, about=about) as response:
+                await read_answer(response)
             return
-        async with self._request("PUT", url, headers, body, seconds=seconds, about=about) as response:
-            await read_answer(response)
+        if self._write_line is not None:  # one line covers all ranges of this call
+            line = about.with_body(body.size)
+            await asyncio.to_thread(self._write_line, line, self.server_url, body.size, body.digest)
+        upload = self._upload_of(url, body)
+        await upload.send(partial(self._put_range, url, headers, body), max(seconds, SHORTEST_TRY_SECONDS))
+        self._unfinished.clear()
 
-    def _piece_requests(self, url: str, headers: Mapping[str, str], body: Body, about: Outgoing) -> PieceRequests:
-        """Return the steps of an upload in pieces. Each try has one line in the audit log, which covers all pieces."""
-        headers = {**headers, LENGTH_HEADER: str(body.size)}
-        server = self.server_url
-        without_report = {name: value for name, value in headers.items() if name != routes.TRAINING_HEADER}
+    def _goes_in_ranges(self, body: Body) -> bool:
+        return self.piece_bytes is not None and (body.size > self.piece_bytes or body.digest in self._unfinished)
 
-        async def audit() -> None:
-            if self._write_line is not None:
-                line = about.with_body(body.size)
-                await asyncio.to_thread(self._write_line, line, server, body.size, body.digest)
+    def _upload_of(self, url: str, body: Body) -> RangeUpload:
+        assert self.piece_bytes is not None
+        if body.digest not in self._unfinished:
+            self._unfinished = {body.digest: RangeUpload(url, body.size, self.piece_bytes)}
+        return self._unfinished[body.digest]
 
-        async def ask() -> PiecesView | None:
-            async with self._request("PUT", url, headers, seconds=SILENCE_SECONDS, about=None) as response:
-                raw = await read_bounded(response)
-            is_unfinished = response.status == HTTPStatus.ACCEPTED
-            try:
-                return PiecesView.model_validate_json(raw) if is_unfinished else None
-            except ValidationError as error:
-                raise TransferError(f"{url} does not answer with the state of the upload", retryable=True) from error
+    @asynccontextmanager
+    async def _put_whole(
+        self,
+        url: str,
+        headers: Mapping[str, str],
+        body: Body,
+        *,
+        seconds: float,
+        about: Outgoing,
+        expect_bytes: int = EXPECT_BYTES,
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
+        """Send a body in one request. If that fails on the way, a member's next try sends it in ranges."""
+        request = self._request("PUT", url, headers, body, seconds=seconds, about=about, expect_bytes=expect_bytes)
+        try:
+            async with request as response:
+                yield response
+        except TransferError as error:
+            can_split = self.piece_bytes is not None and body.size > LEAST_BYTES
+            if can_split and (error.retryable or error.may_be_limit):
+                self._upload_of(url, body).retries += 1
+                error.retryable = True
+            raise
 
-        async def send(number: int, piece: Body) -> None:
-            numbered = {**without_report, PIECE_HEADER: str(number)}
-            async with self._request("PUT", url, numbered, piece, seconds=PIECE_SECONDS, about=None):
-                pass
-
-        return PieceRequests(audit=audit, ask=ask, send=send)
+    async def _put_range(
+        self, url: str, headers: Mapping[str, str], body: Body, further: Mapping[str, str], span: Span | None
+    ) -> Arrived | None:
+        headers = {**headers, **further}
+        piece = None
+        if span is not None:
+            piece = piece_of(body, *span)
+            headers.pop(routes.TRAINING_HEADER, None)  # it is long, and counts only in the last request
+        async with self._request("PUT", url, headers, piece, seconds=math.inf, about=None) as response:
+            raw = await read_bounded(response)
+        try:
+            return Arrived.model_validate_json(raw) if response.status == HTTPStatus.ACCEPTED else None
+        except ValidationError as error:
+            raise TransferError(f"{url} does not answer with the state of the upload", retryable=True) from error
 
     @asynccontextmanager
     async def _request(

@@ -8,24 +8,15 @@ from typing import Final
 import aiohttp
 from pydantic import ValidationError
 
-from fedjob_protocol._codes.errors import ErrorCode, FedJobError, ProblemDetails
+from fedjob_protocol._codes.errors import ErrorCode, ProblemDetails
+from fedjob_protocol._transfer.errors import TransferError, is_transient, proxy_error
+
+__all__ = ["TransferError", "read_answer", "read_bounded", "refusal_of"]
 
 MAX_ANSWER_BYTES: Final = 64 << 10
 """Largest part of a response that is read, except for models."""
 TAIL_SECONDS: Final = 1.0
 """Time limit for the body of a successful response. It is read mainly to reuse the connection."""
-
-RETRYABLE_STATUS: Final = frozenset({HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS})
-
-
-class TransferError(FedJobError):
-    """A transfer failed, or was refused with an error code. If ``retryable``, the same transfer may succeed later."""
-
-    def __init__(self, message: str, *, retryable: bool, code: str | None = None) -> None:
-        super().__init__(message)
-        self.message = message
-        self.retryable = retryable
-        self.code = code
 
 
 async def read_answer(response: aiohttp.ClientResponse) -> bytes:
@@ -50,7 +41,6 @@ async def refusal_of(response: aiohttp.ClientResponse) -> TransferError:
     """Convert an error response to an exception."""
     raw = await read_bounded(response)
     status = response.status
-    is_transient_status = status in RETRYABLE_STATUS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
     try:
         problem = ProblemDetails.model_validate_json(raw)
     except ValidationError:  # not an error of the aggregator, but probably the page of a proxy
@@ -58,9 +48,9 @@ async def refusal_of(response: aiohttp.ClientResponse) -> TransferError:
         size = response.request_info.headers.get("Content-Length")
         if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and size:
             message += f": a request of {size} bytes is too large for a proxy"
-        return TransferError(message, retryable=is_transient_status)
+        return proxy_error(message, status)
     try:
         retryable = ErrorCode(problem.code).retryable
     except ValueError:  # an unknown code
-        retryable = is_transient_status
+        retryable = is_transient(status)
     return TransferError(problem.detail, retryable=retryable, code=problem.code)

@@ -14,8 +14,9 @@ from typing_extensions import override
 from fedjob_client._tasks.transfer.body import Body, LazyBody, blocks_of
 from fedjob_protocol._codes import routes
 from fedjob_protocol._http.authority import server_context
-from fedjob_protocol._messages.chunked_upload import MAX_IN_FLIGHT
 from fedjob_protocol._privacy.tls import PodTls, require_https, trusting
+from fedjob_protocol._transfer.plan import MAX_PARALLEL
+from fedjob_protocol._transfer.upload import only_once
 
 KEEPALIVE: Final = {"TCP_KEEPIDLE": 30, "TCP_KEEPALIVE": 30, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 3}
 """Options that end an idle connection once its peer has been gone for 60 s. The second is macOS's name of the first."""
@@ -50,12 +51,12 @@ def open_session(
         headers=headers,
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
-        # Room for the pieces of an upload, and for 8 other requests beside them.
+        # Room for the ranges of a transfer, and for 8 other requests beside them.
         connector=aiohttp.TCPConnector(
-            limit=8 + MAX_IN_FLIGHT, ssl=context, socket_factory=_probing_socket, keepalive_timeout=idle_seconds
+            limit=8 + MAX_PARALLEL, ssl=context, socket_factory=_probing_socket, keepalive_timeout=idle_seconds
         ),
         request_class=PatientRequest,
-        middlewares=() if tls is None else (only_https,),
+        middlewares=(_ranges_once,) if tls is None else (only_https, _ranges_once),
     )
 
 
@@ -79,6 +80,11 @@ async def only_https(request: aiohttp.ClientRequest, send: aiohttp.ClientHandler
     """Refuse a request without TLS."""
     require_https(str(request.url))
     return await send(request)
+
+
+async def _ranges_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """Leave the repetition of a range to its upload, which sends only the rest."""
+    return await (only_once(request, send) if routes.OFFSET_HEADER in request.headers else send(request))
 
 
 class PatientRequest(aiohttp.ClientRequest):

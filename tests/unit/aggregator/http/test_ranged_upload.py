@@ -1,21 +1,23 @@
-"""Uploads in pieces, request by request."""
+"""Uploads in ranges, request by request."""
 
 import asyncio
 from contextlib import asynccontextmanager, closing
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
-from fedjob_aggregator._http import chunked_upload
-from fedjob_protocol._messages.chunked_upload import PIECE_BYTES
+from fedjob_aggregator._uploads import partial
 from fedjob_protocol._numerics.tensors import encode
 from fedjob_protocol._privacy.credentials import credential
+from fedjob_protocol._transfer.upload import PIECE_BYTES
 from tests.support.waiting import async_wait_until
 from tests.unit.aggregator.harness import KEY, SECRETS, running
 
 VALUES = np.arange(500_000, dtype=np.float32) / 2**20
 BODY = encode({"w": VALUES})
 """Two pieces and a short one."""
+STAGING = pytest.mark.parametrize("staging_bytes", [None, 0], ids=["memory", "disk"])
 
 
 @asynccontextmanager
@@ -27,22 +29,23 @@ async def in_round(folder, clients=1, **settings):
 
 
 async def put(api, number=None, *, body=BODY, client=0, data=None, **changes):
-    """Send a piece, or ask for the state. Return the code of a refusal, the state, or the status."""
+    """Send a piece, or ask for the state. Return the code of a refusal, the kept spans, or the status."""
     headers = api.headers(body, **{"Fedjob-Length": str(len(body))} | changes)
     if number is not None:
-        headers["Fedjob-Piece"], data = str(number), data or body[number * PIECE_BYTES :][:PIECE_BYTES]
+        headers["Fedjob-Offset"] = str(number * PIECE_BYTES)
+        data = data or body[number * PIECE_BYTES :][:PIECE_BYTES]
     status, answer, _ = await api.call("PUT", f"/v1/rounds/1/updates/{client}", data=data, headers=headers)
-    return answer["code"] if status >= 400 else answer if status == 202 else status
+    return answer["code"] if status >= 400 else answer["spans"] if status == 202 else status
 
 
 async def put_all(api, numbers=(None, 0, 1, 2, None), **changes):
     return [await put(api, number, **changes) for number in numbers][-1]
 
 
-@pytest.mark.parametrize("staging_bytes", [None, 0], ids=["memory", "disk"])
+@STAGING
 async def test_pieces_count_once_in_any_order_and_only_all_together(tmp_path, staging_bytes):
     async with in_round(tmp_path, staging_bytes=staging_bytes) as api:
-        assert await put_all(api, (None, 2, 2, 0, 0, None)) == {"isOpen": True, "received": 1, "ahead": [2]}
+        assert await put_all(api, (None, 2, 2, 0, 0, None)) == [[0, PIECE_BYTES], [2 * PIECE_BYTES, len(BODY)]]
         assert not api.service.state.current.settled
         assert await put_all(api, (1, None)) == 200
         (update,) = (await api.wait(1))["record"]["contributors"]
@@ -59,10 +62,10 @@ async def test_wrong_requests_are_refused_and_spare_the_upload(tmp_path):
         assert await put(api, client=2) == "not-a-participant"
         assert await put(api, 1, client=1) == "truncated"
         assert await put(api, client=1, **{"Fedjob-Length": str(10**15)}) == "too-large"
-        for length in ("10", "-1", "many"):
+        for length in ("0", "-1", "many"):
             assert await put(api, **{"Fedjob-Length": length}) == "bad-request"
-        for number in (-1, 1, 3):
-            assert await put(api, number, data=b"short") == "bad-request"
+        for number in (-1, 2, 3):
+            assert await put(api, number, data=bytes(PIECE_BYTES)) == "bad-request"
         assert await put_all(api, (1, 2, None)) == 200
 
 
@@ -82,57 +85,76 @@ async def test_a_damaged_upload_starts_again_and_an_invalid_one_fails_its_client
         assert [each["client"] for each in (await api.wait(1))["record"]["contributors"]] == [0]
 
 
-async def test_other_bytes_and_a_new_attempt_end_an_upload(tmp_path):
+async def test_other_bytes_end_an_upload(tmp_path):
     other = encode({"w": -VALUES})
     async with in_round(tmp_path) as api:
         await put_all(api, (None, 0))
-        assert (await put(api, body=other))["received"] == 0
+        assert await put(api, body=other) == []
         assert await put(api, 2) == "truncated"
-        await api.open(1, clients=1, attempt=2)
-        assert await put(api, body=other) == "round-closed"
-        assert await put_all(api, attempt=2) == 200
+        assert await put_all(api, body=other) == 200
 
 
-async def test_an_abandoned_upload_expires(tmp_path):
-    async with in_round(tmp_path) as api:
-        api.service._receiver._idle_seconds = 0.01
+@STAGING
+async def test_what_has_arrived_outlives_attempt_and_term(tmp_path, staging_bytes):
+    async with in_round(tmp_path, staging_bytes=staging_bytes) as api:
+        await put_all(api, (None, 1))
+        await api.open(1, clients=1, attempt=2, term=2)
+        assert await put(api, 0) == "stale-term"
+        assert await put(api, attempt=2, term=2) == [[PIECE_BYTES, 2 * PIECE_BYTES]]
+        assert await put_all(api, (0, 2, None), attempt=2, term=2) == 200
+        await api.wait(1)
+        assert (await api.get("/v1/models/1")).endswith(VALUES.tobytes())
+
+
+async def test_a_paused_upload_keeps_its_bytes_and_holds_nobody_up(tmp_path):
+    async with in_round(tmp_path, clients=2, max_uploads=1, staging_bytes=len(BODY), idle_seconds=0.05) as api:
         await put_all(api, (None, 0))
-        await async_wait_until(lambda: api.service.state.current.refused, "it is given up")
-        assert not api.service._receiver._area._in_memory
-        assert (await put(api))["received"] == 0
+        await asyncio.sleep(0.3)
+        assert await put_all(api, client=1) == 200
+        assert await put_all(api, (1, 2, None)) == 200
 
 
-async def test_a_paused_upload_gives_its_place_to_one_that_waits(tmp_path, monkeypatch):
-    monkeypatch.setattr("fedjob_aggregator._uploads.reception._PAUSE_FACTOR", 1e9)
-    async with in_round(tmp_path, clients=2, max_uploads=1) as api:
-        api.service._receiver._idle_seconds = 0.05
+async def test_a_silent_upload_gives_way_if_there_is_no_other_room(tmp_path, monkeypatch):
+    monkeypatch.setattr("fedjob_aggregator._storage.staging.PATIENCE_SECONDS", 0.01)
+    async with in_round(tmp_path, clients=2, staging_bytes=len(BODY), idle_seconds=0.05) as api:
+        monkeypatch.setattr("fedjob_aggregator._storage.staging.shutil.disk_usage", lambda _: SimpleNamespace(free=0))
         await put_all(api, (None, 0))
         assert await put_all(api, client=1) == 200
+        assert await put(api) == []
 
 
-async def test_without_memory_a_piece_waits_for_its_turn(tmp_path, monkeypatch):
-    monkeypatch.setattr(chunked_upload, "MAX_HELD", 0)
+async def test_an_upload_of_too_many_parts_is_dropped(tmp_path, monkeypatch):
+    monkeypatch.setattr(partial, "MAX_SPANS", 1)
     async with in_round(tmp_path) as api:
-        await put(api)
-        with monkeypatch.context() as patch:
-            patch.setattr(chunked_upload, "WAIT_SECONDS", 0.0)
-            assert await put(api, 2) == "unavailable"
-        assert await asyncio.gather(*(put(api, number) for number in (2, 1, 0))) == [204] * 3
+        assert await put_all(api, (None, 0, 2, None)) == "bad-request"
+        assert await put(api) == []
+
+
+@asynccontextmanager
+async def stalled(api, sent):
+    """Send only the start of the first piece, and yield the connection."""
+    fields = api.headers(BODY) | {"Fedjob-Length": len(BODY), "Fedjob-Offset": 0, "Content-Length": PIECE_BYTES}
+    head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+
+    async def has_arrived():
+        return await put(api) == [[0, len(sent)]]
+
+    await put(api)
+    reader, writer = await asyncio.open_connection("127.0.0.1", api.url.rpartition(":")[2])
+    with closing(writer):
+        writer.write(f"PUT /v1/rounds/1/updates/0 HTTP/1.1\r\n{head}\r\n".encode() + sent)
+        await async_wait_until(has_arrived, "its bytes count")
+        yield reader
+
+
+@STAGING
+async def test_the_bytes_of_a_dead_connection_count_and_it_can_change_none_later(tmp_path, staging_bytes):
+    async with in_round(tmp_path, staging_bytes=staging_bytes) as api, stalled(api, BODY[:1001]) as reader:
+        assert await put(api, data=BODY[1001:], **{"Fedjob-Offset": "1001"}) == [[0, len(BODY)]]
+        assert b" 202 " in await reader.readline()
         assert await put(api) == 200
-
-
-async def test_a_piece_does_not_wait_for_its_dead_connection(tmp_path):
-    async with in_round(tmp_path) as api:
-        await put(api)
-        fields = api.headers(BODY) | {"Fedjob-Length": len(BODY), "Fedjob-Piece": 0, "Content-Length": PIECE_BYTES}
-        head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-        reader, writer = await asyncio.open_connection("127.0.0.1", api.url.rpartition(":")[2])
-        with closing(writer):
-            writer.write(f"PUT /v1/rounds/1/updates/0 HTTP/1.1\r\nExpect: 100-continue\r\n{head}\r\n".encode())
-            assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
-            assert await put(api, 0) == 204
-            assert b" 400 " in await reader.readline()
-        assert await put_all(api) == 200
+        await api.wait(1)
+        assert (await api.get("/v1/models/1")).endswith(VALUES.tobytes())
 
 
 async def test_the_size_of_the_initial_model_is_known_before_it_has_arrived(tmp_path):
