@@ -35,7 +35,6 @@ from fedjob_protocol._privacy.identities import IdentityKey, derived
 from fedjob_protocol._privacy.masked_arrays import FRAME_SUMS, Part
 from fedjob_protocol._privacy.masks import masked_wide, wide_bytes
 from fedjob_protocol._privacy.secure_api import Purpose, SumName, digest_of
-from fedjob_protocol._transfer.upload import PIECE_BYTES
 from fedjob_protocol.aggregator_api import SumRule, TrainingReport
 from tests.support.parties import SITES, Known, examples_of, serving, update_of
 from tests.unit.aggregator.harness import running
