@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from fedjob_operator._api.resolve import clients_per_round, is_secure, min_reports, over_select, takes_mean, traits
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.status_models import ModelSize
+from fedjob_operator._core.state.clients import clients_per_pod
 
 CHECKPOINTS: Final = 4
 """On the volume: the newest, the previous and the best one, and one that is being written."""
@@ -27,8 +28,8 @@ AGGREGATOR_COPIES: Final = 3
 """The sums and one upload."""
 CLIENT_COPIES: Final = 2
 """In a client's memory, in the type in which the model travels."""
-MASKING_COPIES: Final = 4
-"""In the state folder of a party of secure aggregation: its update and the masked copy, both in 64 bits."""
+MASKING_COPIES: Final = 2
+"""In the state folder of a party of secure aggregation: its update, and the last one until that is replaced."""
 PROGRAM_BYTES: Final = 200 << 20
 """Ample memory for a program without a model."""
 SLOW_BYTES_PER_SECOND: Final = 10**6
@@ -81,8 +82,12 @@ def ample_volume(strategy: str, model_bytes: int) -> int:
 
 def masking_volume(spec: FederatedJobSpec, size: ModelSize) -> Need:
     """Return the room that secure aggregation needs in a client's state folder."""
-    least = MASKING_COPIES * size.bytes if is_secure(spec) and traits(spec).trains else 0
-    return Need(least=least, ample=least + least // 4)
+    if not is_secure(spec) or not traits(spec).trains:
+        return Need(least=0, ample=0)
+    has_hosts = any(clients_per_pod(group) > 1 for group in spec.client_groups)  # which store sums
+    lossless = MASKING_COPIES * size.bytes * (SUMS if has_hosts else 1)
+    least = lossless // 16 if spec.training.update_type else lossless  # Int2 is the smallest type
+    return Need(least=least, ample=lossless + lossless // 4)
 
 
 def extra_seconds(spec: FederatedJobSpec, size: ModelSize | None) -> int:

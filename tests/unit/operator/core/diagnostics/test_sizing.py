@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from fedjob_operator._api.status_models import ModelSize
-from fedjob_operator._core.diagnostics.needs import extra_seconds, needs
+from fedjob_operator._core.diagnostics.needs import extra_seconds, masking_volume, needs
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -67,11 +67,17 @@ def test_a_small_volume_is_named(job):
     assert "needs a volume of 6Gi, but spec.aggregator.storage.size is 1Gi" in warnings_of(written)["VolumeTooSmall"]
 
 
-@pytest.mark.parametrize(("size", "is_named"), [("3Gi", True), ("4Gi", False)])
+@pytest.mark.parametrize(("size", "is_named"), [("1Gi", True), ("2Gi", False)])
 def test_a_small_volume_for_masked_updates_is_named(size, is_named):
     job = ROOMY.having(privacy={"secureAggregation": {}}, clientState={"size": size})
     message = warnings_of(after_round_0(job)).get("VolumeTooSmall", "")
-    assert ("needs 5Gi at each client, but spec.clientState.size is 3Gi" in message) is is_named
+    assert ("needs 3Gi at each client, but spec.clientState.size is 1Gi" in message) is is_named
+
+
+def test_a_host_needs_room_for_its_sums_and_rounded_updates_need_less():
+    masked = JOB.having(privacy={"secureAggregation": {}})
+    assert masking_volume(after_round_0(masked.clients(6, clientsPerPod=2)).spec, SIZE) == (4 * GIB, 5 * GIB)
+    assert masking_volume(after_round_0(masked.having(training={"updateType": "Int2"})).spec, SIZE).least == GIB // 8
 
 
 @pytest.mark.parametrize("storage", [{"size": "3Gi"}, {"claimName": "mine"}])
