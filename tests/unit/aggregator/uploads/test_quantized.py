@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from fedjob_aggregator._uploads.verification import DeltaCheck, Verifier
 from fedjob_client._differential.clients import clipped
+from fedjob_client._secure.summand import summand_of
 from fedjob_client._secure.updates import UpdateSum
 from fedjob_client._tasks.delivery.partial_sum import PartialSum
 from fedjob_client._training.encoding import encode_update
@@ -85,6 +86,17 @@ async def test_every_way_adds_the_numbers_that_the_file_stands_for(tmp_path, str
     assert await committed(tmp_path / "memory", bodies, changes) == expected
     assert await committed(tmp_path / "disk", bodies, changes, staging_bytes=0) == expected
     assert "name" in strategy or await committed(tmp_path / "host", partial_sum, changes) == expected
+
+
+def test_a_party_makes_any_range_of_the_integers_that_a_host_adds():
+    rule, update = SumRule(scale_bits=30, weighting=Weighting.EXAMPLES, participants=3), narrow(plain(0))
+    total = PartialSum(SCHEMA, rule)
+    assert total.add(0, update)
+    summand, _ = summand_of(update, rule)
+    sums = np.zeros(SCHEMA.elements, np.int64)
+    for begin in range(0, sums.size, 1001):
+        summand.add_sums(sums[begin : begin + 1001], begin)
+    np.testing.assert_array_equal(sums, total.accumulator.sums)
 
 
 def test_a_party_keeps_a_rounded_update_within_the_bound_of_differential_privacy():

@@ -1,9 +1,8 @@
-"""Add an update to exact sums at a host or a party, with the aggregator's own arithmetic.
+"""Add an update to exact sums at a host, with the aggregator's own arithmetic.
 
-A host sums the updates of its many clients, and a party of secure aggregation sums before it masks. Each update is
-clipped, rounded to integers, and added with its weight, as the aggregator's rule says. With 30 scale bits, 0.25 at
-weight 40 adds ``40 * rint(0.25 * 2**30)``. Small updates are folded together, as the rows of a matrix of shape
-(clients, values).
+A host sums the updates of its many clients. Each update is clipped, rounded to integers, and added with its weight, as
+the aggregator's rule says. With 30 scale bits, 0.25 at weight 40 adds ``40 * rint(0.25 * 2**30)``. Small updates are
+folded together, as the rows of a matrix of shape (clients, values).
 """
 
 import math
