@@ -115,9 +115,9 @@ class Aggregator:
         """Return a round once it is over."""
         return self.get(f"/v1/rounds/{number}?wait={seconds}")
 
-    def initialise(self, model: dict[str, np.ndarray]) -> Any:
+    def initialise(self, model: dict[str, np.ndarray], **changes: Any) -> Any:
         """Make a model round 0."""
-        self.open(0, clients=1)
+        self.open(0, clients=1, **changes)
         assert self.upload(0, 0, encode(model))[0] == 200
         return self.wait(0)["record"]
 
