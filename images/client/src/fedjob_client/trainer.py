@@ -217,9 +217,9 @@ class ClientContext:
 
 def check_shapes(given: Mapping[str, Any], model: Mapping[str, Any], problem: str) -> None:
     """Raise `TrainerError`, beginning with ``problem``, unless arrays have the names and shapes of a model's."""
-    missing = sorted(model.keys() - given.keys())
-    unknown = sorted(given.keys() - model.keys())
-    if missing or unknown:
+    if given.keys() != model.keys():
+        missing = sorted(model.keys() - given.keys())
+        unknown = sorted(given.keys() - model.keys())
         raise TrainerError(f"{problem}: missing {missing[:5]}, unknown {unknown[:5]}")
     for name, array in given.items():
         if array.shape != model[name].shape:

@@ -21,6 +21,7 @@ import numpy as np
 
 from fedjob_protocol._numerics.array_types import Floats
 from fedjob_protocol._numerics.grid import Grids
+from fedjob_protocol._numerics.packed_arrays import as_packed
 from fedjob_protocol._numerics.rounded_update import SPREADS, Rounding, spreads_spec
 from fedjob_protocol._numerics.sums import LARGEST
 from fedjob_protocol._numerics.tensors import Array, DType, TensorSchema, TensorSpec
@@ -59,6 +60,8 @@ class Layout:
         """Return the tensors of a site's contribution. An error names no value, so the coordinator may read it."""
         if not isinstance(values, Mapping) or values.keys() != self.channels.keys():
             raise AlgorithmError(f"contribute must return a dict with the channels of ask: {sorted(self.channels)}")
+        if (packed := as_packed(values.get(UPDATE))) and packed.schema == self.schema == self._update_schema:
+            return packed
         tensors = {}
         for name, channel in self.channels.items():
             parts = [values[name]] if channel.shape is not None else self._by_tensor(name, values[name])

@@ -15,6 +15,7 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_protocol._numerics.array_types import Floats
+from fedjob_protocol._numerics.packed_arrays import as_packed
 from fedjob_protocol._numerics.tensors import Array, TensorSchema, TensorSpec
 from fedjob_protocol.algorithms._interface import AlgorithmError
 
@@ -53,6 +54,11 @@ class Tensors(Mapping[str, Floats]):
         """Wrap arrays in memory. Those that are not float32 are stored as float64."""
         if isinstance(values, Tensors):
             return values
+        if packed := as_packed(values):
+            begins = packed.schema.begins
+            return cls(
+                packed.schema, lambda name, begin, count: packed.vector[begins[name] + begin :][:count], apart=()
+            )
         arrays = {name: as_floats(value, f"the array {name!r}") for name, value in values.items()}
 
         def read(name: str, begin: int, count: int) -> Array:

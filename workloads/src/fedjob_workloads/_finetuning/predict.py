@@ -65,7 +65,7 @@ class FineTuningPredict(WorkloadPredict):
         else:
             inputs = _texts(path, parameters)
         trainer.prepare(preparation)  # only after the inputs are checked, since this may download the base
-        answer = predict_examples(trainer, loaded.model.params, inputs.examples)
+        answer = predict_examples(trainer, dict(loaded.model.params), inputs.examples)
         return prediction_table(answer, names={}, leading=inputs.first_column), inputs.notes
 
 

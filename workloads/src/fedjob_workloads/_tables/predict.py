@@ -26,7 +26,7 @@ class TablePredict(WorkloadPredict):
         preparation = loaded.model.preparation  # how the job has turned the columns into the model's inputs
         trainer.prepare(preparation)
         rows = read_rows(None, {path.name: content}, parameters, preparation)
-        answer = predict_rows(trainer, loaded.model.params, rows)
+        answer = predict_rows(trainer, dict(loaded.model.params), rows)
         return prediction_table(answer, model.class_names), answer.get("notes", [])
 
 

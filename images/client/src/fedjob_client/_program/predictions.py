@@ -106,9 +106,9 @@ async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictReque
     def work() -> tuple[Array, Any]:
         """Return the outputs, and for samples their true labels."""
         if inputs is not None and size is not None:
-            return _predict_pixels(loaded.trainer, model.params, inputs, size, notes), None
+            return _predict_pixels(loaded.trainer, dict(model.params), inputs, size, notes), None
         if inputs is not None:
-            return np.asarray(loaded.trainer.predict(model.params, inputs)), None
+            return np.asarray(loaded.trainer.predict(dict(model.params), inputs)), None
         try:
             test = loaded.held_out()
         except ClientError as error:
@@ -117,7 +117,7 @@ async def predict_for_job(service: Service, loaded: Loaded, wanted: PredictReque
             )
             raise Refusal(ErrorCode.BAD_REQUEST, message) from error
         rows = slice(0, wanted.samples)
-        return np.asarray(loaded.trainer.predict(model.params, test.x[rows])), test.y[rows].tolist()
+        return np.asarray(loaded.trainer.predict(dict(model.params), test.x[rows])), test.y[rows].tolist()
 
     outputs, labels = await _in_worker(service, work)
     return outputs_answer(outputs, round_number=model.round, labels=labels, notes=notes or None)
@@ -166,7 +166,7 @@ async def predict_for_table(
 
     def work() -> dict[str, Any]:
         prepare(table, model.preparation)
-        return table.predicted(model.params, asked)
+        return table.predicted(dict(model.params), asked)
 
     return JSONResponse({**await _in_worker(service, work), "round": model.round})
 
@@ -179,7 +179,7 @@ async def predict_for_csv(service: Service, loaded: Loaded, files: Mapping[str, 
 
     def work() -> tuple[Array, list[str]]:
         x, notes = order.read_inputs(files, loaded.config)
-        return np.asarray(loaded.trainer.predict(model.params, x / _scale(loaded))), notes
+        return np.asarray(loaded.trainer.predict(dict(model.params), x / _scale(loaded))), notes
 
     outputs, notes = await _in_worker(service, work)
     return outputs_answer(outputs, round_number=model.round, labels=None, notes=notes)

@@ -13,6 +13,9 @@ import numpy as np
 from typing_extensions import override
 
 from fedjob_client._remote.shared_memory import reduced
+from fedjob_protocol._numerics.array_types import Values
+from fedjob_protocol._numerics.packed_arrays import PackedArrays
+from fedjob_protocol._numerics.tensors import parse_header
 from fedjob_protocol._runtime.link import Link
 
 
@@ -20,7 +23,7 @@ def send(link: Link, message: object) -> None:
     """Send an object; raise `LinkError`."""
     parts: list[Any] = []  # pickle passes large values on as they are
     pickler = pickle.Pickler(SimpleNamespace(write=parts.append), pickle.HIGHEST_PROTOCOL)
-    pickler.dispatch_table = {**copyreg.dispatch_table, np.ndarray: reduced}
+    pickler.dispatch_table = {**copyreg.dispatch_table, np.ndarray: reduced, PackedArrays: _reduced_packed}
     pickler.dump(message)
     link.send(b"", [pickle.PickleBuffer(part).raw() for part in parts])  # an array may be in Fortran's order
 
@@ -29,6 +32,17 @@ def receive(link: Link) -> Any:
     """Wait for an object; raise `LinkError`."""
     link.receive()
     return pickle.load(io.BufferedReader(_Payload(link)))  # noqa: S301 - from a parent or child with the same rights
+
+
+def _reduced_packed(arrays: PackedArrays) -> Any:
+    """Send only the vector, and the header of its file, which the other side has parsed before."""
+    if not arrays.is_intact:
+        return arrays.__reduce__()
+    return _rebuilt_packed, (arrays.schema.plain_header, arrays.vector)
+
+
+def _rebuilt_packed(header: bytes, vector: Values) -> PackedArrays:
+    return PackedArrays(parse_header(header, len(header) + vector.nbytes).schema, vector)
 
 
 class _Payload(io.RawIOBase):

@@ -75,7 +75,8 @@ class _File:
         if not array.flags.c_contiguous:
             return None
         slots = list(self._slots.values())
-        return next((slot for slot in slots if 0 <= _address(array) - slot.address < len(slot.mapping)), None)
+        address = _address(array)
+        return next((slot for slot in slots if 0 <= address - slot.address < len(slot.mapping)), None)
 
     def memory_at(self, offset: int, capacity: int) -> Bytes:
         """Return the slot that the other side has named."""

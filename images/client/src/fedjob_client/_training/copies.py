@@ -13,9 +13,10 @@ import numpy as np
 
 from fedjob_client._adapter import Method, adapter_of
 from fedjob_client._remote.shared_memory import is_shared
-from fedjob_client._training.wrappers import inner_trainer
+from fedjob_client._training.wrappers import inner_trainer, script_of
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._numerics.halves import widened
+from fedjob_protocol._numerics.packed_arrays import PackedArrays
 
 SMALL_ELEMENTS: Final = 1 << 16
 """Arrays up to this size are simply copied."""
@@ -24,7 +25,7 @@ SMALL_ELEMENTS: Final = 1 << 16
 def lent(trainer: Trainer, params: Params, method: Method) -> Params:
     """Return the argument of a trainer's method: a copy, unless the method is one of ours that only reads it."""
     if method in adapter_of(inner_trainer(trainer)).only_reads:
-        return dict(params)
+        return params.copy() if isinstance(params, PackedArrays) and script_of(trainer) else dict(params)
     return {name: np.array(widened(array)) for name, array in params.items()}
 
 

@@ -22,6 +22,7 @@ from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Params
 from fedjob_protocol._numerics.array_types import AnyArray, Values
 from fedjob_protocol._numerics.halves import difference, steps_of
+from fedjob_protocol._numerics.packed_arrays import as_packed
 from fedjob_protocol._numerics.quantization import PIECE, Read, in_pieces, weighted_pieces, wide_schema
 from fedjob_protocol._numerics.rounded_update import ReadData, Rounding
 from fedjob_protocol._numerics.tensor_description import ModelDescription
@@ -76,6 +77,8 @@ def encode_update(
         metadata.update(preparation.metadata)
     if description:
         metadata.update(description.metadata)
+    if not metadata and (packed := as_packed(arrays)):
+        return from_blocks(packed.encode_chunks(), examples, report)
     return from_blocks(encode_chunks(arrays, metadata), examples, report)
 
 

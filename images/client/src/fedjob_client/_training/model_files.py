@@ -14,7 +14,8 @@ from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import Halves
-from fedjob_protocol._numerics.tensors import Block, DType, TensorSchema, TensorSpec, decode, half_type, sha256_of
+from fedjob_protocol._numerics.packed_arrays import decode_packed
+from fedjob_protocol._numerics.tensors import Block, DType, TensorSchema, TensorSpec, half_type, sha256_of
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.aggregator_api import ROUND_KEY
 
@@ -78,7 +79,7 @@ def decoded(
 ) -> LoadedModel:
     """Return the model in a file's bytes, or raise `Refusal`. Without a round, that of its metadata is taken."""
     try:
-        params, metadata = decode(data, halves=halves)
+        params, metadata = decode_packed(data, halves=halves)
     except Refusal as refusal:
         if bytes(data[:4]) == _ZIP_SIGNATURE:
             detail = "a zip file, as of torch.save or numpy.savez; write it with safetensors.torch.save_model instead"
@@ -98,7 +99,7 @@ def decoded(
     return LoadedModel(
         digest=digest,
         round=round_number,
-        params=dict(params),
+        params=params,
         preparation=preparation,
         metadata=metadata,
         halves={name: dtype.value for name, array in params.items() if halves and (dtype := half_type(array))},

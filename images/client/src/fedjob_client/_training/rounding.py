@@ -11,6 +11,7 @@ import numpy as np
 
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._numerics.halves import steps_of, widened
+from fedjob_protocol._numerics.packed_arrays import as_packed
 from fedjob_protocol._numerics.sums import ONE
 from fedjob_protocol._steps.layout import Layout
 from fedjob_protocol.aggregator_api import SCALE_BITS
@@ -22,6 +23,8 @@ LOST: Final = 0.1
 """A channel is useless if rounding changes it by this share of its largest value."""
 SAMPLE: Final = 256
 """About this many elements of a tensor are tested first. That rules out most tensors without reading them whole."""
+SCANNED: Final = 1 << 13
+"""Up to this mean size of tensors, reading all values is quicker than a sample of each."""
 NOISE: Final = 100
 """A step below this many times eps times the update's largest step is noise, from a gradient that is zero in theory."""
 CONVERGED: Final = 1e-6
@@ -36,9 +39,13 @@ BLOCK: Final = 1 << 16
 
 def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     """Return the tensors that lose a real part of their change."""
-    samples = {name: (_sample(delta[name]), _sample(base[name])) for name in delta}
+    samples = {name: (_sample(delta[name]), _sample(base[name])) for name in _candidates(delta, base)}
     suspects = [name for name, (sent, start) in samples.items() if _may_lose(steps_of(sent, start), widened(start))]
-    largest_of_update = max(_largest(steps_of(delta[name], base[name])) for name in delta) if suspects else 0.0
+    if not suspects:
+        return []
+    packed = as_packed(delta)
+    all_steps = [packed.vector] if packed else (steps_of(delta[name], base[name]) for name in delta)
+    largest_of_update = max(map(_largest, all_steps))
     names = []
     for name in suspects:
         steps = steps_of(delta[name], base[name])
@@ -53,6 +60,25 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
         if is_still_learning:
             names.append(name)
     return names
+
+
+def _candidates(delta: Params, base: Params) -> list[str]:
+    """Return the tensors that need a look. Many small ones are ruled out together, by all their values."""
+    steps = as_packed(delta)
+    start = as_packed(base)
+    if not steps or not start or not 0 < steps.vector.size <= SCANNED * len(steps):
+        return list(delta)
+    bounds = np.array(steps.schema.bounds)
+    filled = np.flatnonzero(np.diff(bounds))
+
+    def largest(vector: Array) -> Array:
+        highest = np.maximum.reduceat(vector, bounds[filled])
+        lowest = np.minimum.reduceat(vector, bounds[filled])
+        return np.maximum(highest, -lowest).astype(np.float64)
+
+    tolerated = TOLERANCE * largest(steps.vector)
+    resolutions = GRID + float(np.finfo(np.float32).eps) * largest(start.vector)
+    return [steps.schema.tensors[position].name for position in filled[(tolerated > 0) & (tolerated < resolutions)]]
 
 
 def rounded_channels(layout: Layout, tensors: Params, update: Params, base: Params, round_number: int) -> list[str]:

@@ -13,6 +13,7 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -215,7 +216,8 @@ class ClientSite:
         assert self._train is not None
         self._trained = self._train(arrays if self._traits.needs_sgd else None, float(proximal_mu))
         training, _report = self._trained
-        return training
+        # A user's algorithm gets a plain dict, see `packed_arrays`.
+        return replace(training, update=dict(training.update)) if self._traits.has_site_code else training
 
     def _examples(self) -> int:
         """Return the weight of an answer without a training."""

@@ -64,6 +64,7 @@ from fedjob_protocol._codes.errors import Refusal, shortened
 from fedjob_protocol._codes.metric_names import foremost, is_loss
 from fedjob_protocol._messages.client_api import TrainTask
 from fedjob_protocol._numerics.halves import largest_half, steps_of, widened
+from fedjob_protocol._numerics.packed_arrays import PackedArrays, as_packed
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, compare_schema, half_type
 from fedjob_protocol._statistics.screening import hides_rows
 from fedjob_protocol._steps.api import StepTask
@@ -276,7 +277,7 @@ def _train_once(
     delta, is_whole = _returned_arrays(update, base.params)
     # Drop the trainer's dict of arrays. An array that nothing else refers to is then overwritten with its delta.
     update = Update(delta={}, num_examples=update.num_examples, metrics=update.metrics, step_sizes=update.step_sizes)
-    _subtract(delta, base.params if is_whole else None)
+    delta = _packed_delta(delta, base.params, is_whole=is_whole) or _subtract(delta, base.params if is_whole else None)
     metrics, notices = reviewed(
         update.metrics if update.num_examples else {},
         round_number=round_number,
@@ -509,8 +510,7 @@ def delta_of(update: Any, base: Params) -> Params:
         NonFiniteError: A value is NaN or infinite, or its difference exceeds float32.
     """
     arrays, is_whole = _returned_arrays(update, base)
-    _subtract(arrays, base if is_whole else None)
-    return arrays
+    return _subtract(arrays, base if is_whole else None)
 
 
 def _returned_arrays(update: Any, base: Params) -> tuple[Params, bool]:
@@ -520,13 +520,31 @@ def _returned_arrays(update: Any, base: Params) -> tuple[Params, bool]:
     check_examples(update.num_examples)
     if update.num_examples == 0:  # its arrays are often NaN
         return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}, False
+    if (delta := as_packed(update.delta)) and (start := as_packed(base)) and delta.schema == start.schema:
+        return delta, False
     arrays = _arrays(update.params if update.params is not None else update.delta, "train", base)
     check_shapes(arrays, base, "train returned other arrays than the model has")
     return arrays, update.delta is None
 
 
-def _subtract(arrays: Params, base: Params | None) -> None:
-    """Replace each array with its difference in float32; without a base, it is one already."""
+def _packed_delta(arrays: Params, base: Params, *, is_whole: bool) -> PackedArrays | None:
+    """Return the difference as one vector, if it is one or has only small arrays. `_subtract` names any fault."""
+    delta = as_packed(arrays)
+    if delta is None:
+        start = as_packed(base)
+        if start is None or not all(
+            array.size <= SMALL_ELEMENTS and array.dtype == np.float32 for array in arrays.values()
+        ):
+            return None
+        delta = PackedArrays(start.schema, np.concatenate([arrays[name] for name in start], axis=None))
+        if is_whole:
+            with np.errstate(over="ignore", invalid="ignore"):  # checked below
+                delta.vector -= start.vector
+    return delta if all_finite(delta.vector) else None
+
+
+def _subtract(arrays: Params, base: Params | None) -> Params:
+    """Replace each array with its difference in float32, and return the dict. Without a base, it is one already."""
     for name in arrays:
         start = None if base is None else base[name]
         if half_type(arrays[name]):  # the aggregator subtracts
@@ -535,6 +553,7 @@ def _subtract(arrays: Params, base: Params | None) -> None:
             _subtract_in_place(arrays[name], start, name)
         else:
             arrays[name] = _delta(arrays[name], start, name)
+    return arrays
 
 
 def _subtract_in_place(array: Array, base: Array | None, name: str) -> None:

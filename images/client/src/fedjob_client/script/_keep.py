@@ -99,7 +99,7 @@ class KeptObjects:
             self._carried.load_state_dict(self._unpickled(data, self._carried.state_dict) if data else {})
         digests = self._digests
         self._digests = {}
-        of_model = {memory_of(value) for value in weights if is_weight(value)}
+        of_model = {memory_of(value) for value in weights if is_weight(value)} if self._accesses else set()
         for name, access in self._accesses.items():
             stored = states.get(name) or self._first[name]
             shares_memory = any(is_weight(value) and memory_of(value) in of_model for value in access.values())

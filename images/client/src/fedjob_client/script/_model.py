@@ -14,11 +14,14 @@ from fedjob_client._scripts.messages import Change, ModelFacts
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
 from fedjob_client.trainer import Array, Params, check_shapes
+from fedjob_protocol._numerics.packed_arrays import PackedArrays, as_packed
 
 Finish: TypeAlias = Callable[[], Change]
 """Checks a training that has had examples, and returns its effect."""
 RATE_SETTINGS: Final = ("learning_rate", "rate_factor")
 """A script that reads one of these lowers its rate itself after a divergence."""
+_ARRAY_TYPES: Final = (np.ndarray, np.generic)
+_FLOAT_TYPES: Final = (np.dtype(np.float32), np.dtype(np.float64))
 
 
 class Sharing(NamedTuple):
@@ -132,10 +135,9 @@ class ArrayModel:
                 raise _MisuseError("strategy is FedProx; add epoch.config.proximal_mu * (w - w_start) to each gradient")
             trained = self._current()
             check_shapes(trained, params, "the script has changed the arrays of its model")
-            delta = {}
-            for name, before in params.items():
-                out = room.empty(before.shape, np.result_type(trained[name], before))
-                delta[name] = np.subtract(trained[name], before, out=out)
+            delta = _empty_delta(trained, params, room)
+            for (name, before), out in zip(params.items(), delta.values(), strict=True):
+                np.subtract(trained[name], before, out)
             if (lost := self._lost_name()) and not any(array.any() for array in delta.values()):
                 raise _MisuseError(
                     f"the loop has bound {lost} to another object, so the dict that script.rounds got is unchanged; "
@@ -154,13 +156,15 @@ class ArrayModel:
         yield
 
     def _current(self) -> Params:
+        arrays = {}
         for name, array in self._arrays.items():
-            if not isinstance(array, np.ndarray | np.generic) or array.dtype not in (np.float32, np.float64):
+            if not isinstance(array, _ARRAY_TYPES) or array.dtype not in _FLOAT_TYPES:
                 raise TrainerError(
                     f"script.rounds: the model's {name!r} is no NumPy array of float32 or float64; for PyTorch, pass "
                     "the module itself, or several in a torch.nn.ModuleDict"
                 )
-        return {name: np.asarray(array) for name, array in self._arrays.items()}
+            arrays[name] = np.asarray(array)
+        return arrays
 
     def load(self, params: Params) -> None:
         """Set the arrays."""
@@ -171,3 +175,11 @@ class ArrayModel:
                 array[...] = values  # the script may have other names for it
             else:
                 self._arrays[name] = values.copy()
+
+
+def _empty_delta(trained: Params, params: Params, room: Room) -> Params:
+    """Return the arrays for the difference of two models, in the order of ``params``; packed if the types allow it."""
+    packed = as_packed(params)
+    if packed and {array.dtype for array in trained.values()} == {packed.vector.dtype}:
+        return PackedArrays(packed.schema, room.empty(packed.vector.shape, packed.vector.dtype))
+    return {name: room.empty(before.shape, np.result_type(trained[name], before)) for name, before in params.items()}
