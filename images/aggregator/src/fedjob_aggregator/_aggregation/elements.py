@@ -90,16 +90,26 @@ def pieces(upload: VerifiedUpload, begins: Mapping[str, int]) -> Iterator[tuple[
     if rounding := upload.rounding:  # its grids are not shared, so it has no weight
         yield from in_pieces(rounding.values(upload.read_data, 1), rounding.answer.elements)
         return
-    if any(map(is_narrow, upload.header.schema.tensors)):
+    if any(map(is_narrow, upload.header.schema.runs)):
         yield from weighted_pieces(upload.header, upload.staged.blocks, upload.base.subtract if upload.base else None)
         return
-    # Tensors that follow one another in the file as well as in the model are read as one. They have the same difference
-    # between their position in the model and that in the file, where a value has 4 bytes.
-    float32_tensors = (item for item in upload.header.placements if item.spec.dtype is DType.F32)
+    for begin, first_byte, end_byte in _float32_ranges(upload.header, begins):
+        position = begin
+        for block in upload.read_data(first_byte, end_byte):
+            values = np.frombuffer(block, dtype="<f4")
+            yield position, values
+            position += values.size
+
+
+def _float32_ranges(header: Header, begins: Mapping[str, int]) -> Iterator[tuple[int, int, int]]:
+    """Yield neighbours in both the file and the model as one: their flat index, and their offsets in the data."""
+    if header.is_canonical:
+        float64_bytes = sum(run.nbytes for run in header.schema.runs if run.dtype is DType.F64)
+        if float64_bytes < header.schema.total_bytes:
+            yield 0, float64_bytes, header.schema.total_bytes
+        return
+    # Neighbours have the same difference between their place in the model and that in the file, at 4 bytes a value.
+    float32_tensors = (item for item in header.placements if item.spec.dtype is DType.F32)
     for _, run in groupby(float32_tensors, lambda item: begins[item.spec.name] - item.begin // 4):
         placements = list(run)
-        begin = begins[placements[0].spec.name]
-        for block in upload.read_data(placements[0].begin, placements[-1].end):
-            values = np.frombuffer(block, dtype="<f4")
-            yield begin, values
-            begin += values.size
+        yield begins[placements[0].spec.name], placements[0].begin, placements[-1].end
