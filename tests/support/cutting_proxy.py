@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
@@ -40,7 +41,7 @@ class Link:
 @asynccontextmanager
 async def cutting_proxy(target: str) -> AsyncIterator[Link]:
     """Serve a proxy in front of a URL on loopback."""
-    link, writers, tasks = Link(), [], []
+    link, accepted, tasks = Link(), [], []
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: Direction) -> None:
         carried_bytes, is_dead = 0, False
@@ -66,9 +67,8 @@ async def cutting_proxy(target: str) -> AsyncIterator[Link]:
                     break
         writer.transport.abort()
 
-    async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        tasks.append(asyncio.current_task())
-        writers.append(writer)
+    async def connect(near: socket.socket) -> None:
+        reader, writer = await asyncio.open_connection(sock=near)
         try:
             far_reader, far_writer = await asyncio.open_connection("127.0.0.1", urlsplit(target).port)
         except ConnectionError:  # the server has been killed
@@ -76,11 +76,24 @@ async def cutting_proxy(target: str) -> AsyncIterator[Link]:
             return
         await asyncio.gather(copy(reader, far_writer, link.up), copy(far_reader, writer, link.down))
 
-    async with await asyncio.start_server(connect, "127.0.0.1", 0) as server:
-        link.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+    def accept() -> None:
+        """Note each connection at once. A server of asyncio leaks one that arrives while it closes."""
+        with suppress(BlockingIOError, ConnectionError):
+            near = listener.accept()[0]
+            near.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            accepted.append(near)
+            tasks.append(loop.create_task(connect(near)))
+
+    loop = asyncio.get_running_loop()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        loop.add_reader(listener, accept)
+        link.url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         try:
             yield link
         finally:
-            for writer in writers:
-                writer.transport.abort()
+            loop.remove_reader(listener)
+            for near in accepted:
+                with suppress(OSError):
+                    near.shutdown(socket.SHUT_RDWR)
             await asyncio.gather(*tasks)
