@@ -184,6 +184,7 @@ soak: $(VENV)/.dev ## Kill and stop processes of ten jobs for half an hour (ARGS
 test-integration: $(VENV)/.dev test-simulator
 	$(PYTEST) -m "costly and not (slow or public)" tests/unit $(ARGS)
 	$(PYTEST) -m "not (slow or public)" $(REAL_JOBS:%=--deselect %) $(PROCESS_TESTS) $(ARGS)
+	$(PYTEST) -m "not slow" tests/faults/test_bad_links.py $(ARGS)
 
 test-simulator: $(VENV)/.dev
 	NUMBA_ENABLE_CUDASIM=1 $(PYTEST) $(QUICK) tests/gpu $(ARGS)
