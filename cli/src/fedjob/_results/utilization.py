@@ -81,7 +81,7 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
     lines = [("busy", share), ("idle", f"{longest.seconds / total:.0%} went into {words}. {advice}".strip())]
     transferring = sum(wait.seconds for wait in use.waits if wait.cause == Activity.TRANSFERS)
     if estimate := savings(job, transferring / total):
-        lines.append(("transfers", estimate))
+        lines.append(("traffic", estimate))
     return lines
 
 

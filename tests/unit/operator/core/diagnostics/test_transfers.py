@@ -87,8 +87,8 @@ def test_a_masked_upload_is_a_transfer(close_reason):
 def test_describe_says_what_four_bits_would_save(settings, figures):
     job = a_job().having(**settings).with_status(model_size=ModelSize(bytes=1))
     lines = dict(utilization_lines(after(job, timed(dict.fromkeys(range(3), (2, 10)), model_bytes=400_000_000))))
-    assert figures in lines["transfers"] if figures else "transfers" not in lines
-    assert "transfers" not in dict(utilization_lines(after(job, timed(EQUAL, model_bytes=400_000_000))))
+    assert figures in lines["traffic"] if figures else "traffic" not in lines
+    assert "traffic" not in dict(utilization_lines(after(job, timed(EQUAL, model_bytes=400_000_000))))
 
 
 @pytest.mark.parametrize(
