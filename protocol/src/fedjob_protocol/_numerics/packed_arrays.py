@@ -25,7 +25,7 @@ class PackedArrays(dict[str, Array]):
     def __init__(self, schema: TensorSchema, vector: Values, views: list[Array] | None = None) -> None:
         if views is None:
             shapes, offsets = _places(schema)
-            views = list(map(np.ndarray, shapes, repeat(vector.dtype), repeat(vector), offsets))
+            views = list(map(np.ndarray, shapes, repeat(vector.dtype), repeat(vector), offsets))  # type: ignore[arg-type]
         super().__init__(zip(schema.specs, views, strict=True))
         self.schema = schema
         self.vector = vector

@@ -31,6 +31,7 @@ from typing import Any, Final, Literal, NoReturn, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import xxhash
+from typing_extensions import override
 
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 
@@ -139,6 +140,7 @@ class TensorSchema:
         if any(first >= second for first, second in pairwise(names)):
             raise ValueError("schema: names must be unique and in order")
 
+    @override
     def __hash__(self) -> int:
         return self.elements  # quick, and enough to tell the few schemas of a cache apart
 

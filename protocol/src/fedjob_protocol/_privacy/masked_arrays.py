@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 import xxhash
+from cryptography.hazmat.primitives.ciphers import CipherContext
 
 from fedjob_protocol._numerics.array_types import AnyArray
 from fedjob_protocol._numerics.bit_planes import packed_bytes
@@ -121,7 +122,7 @@ class MaskedForm:
 
 def apply_masks(arrays: Iterable[AnyArray], masks: Masks, frame: int = 0) -> None:
     """Apply the masks of a frame in place to flat integer arrays that follow one another. Each wraps in its type."""
-    streams = [(np.add, keystream(key, frame)) for key in masks.added]
+    streams: list[tuple[np.ufunc, CipherContext]] = [(np.add, keystream(key, frame)) for key in masks.added]
     streams += [(np.subtract, keystream(key, frame)) for key in masks.subtracted]
     buffer = np.empty(BLOCK_BYTES + 16, np.uint8)  # update_into wants room for one more block of the cipher
     for array in arrays:

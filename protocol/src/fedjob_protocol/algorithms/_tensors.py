@@ -89,7 +89,8 @@ class Tensors(Mapping[str, Floats]):
             position = cut
         if not parts:
             return np.zeros(0, self.specs[name].dtype.numpy)
-        return parts[0] if len(parts) == 1 else np.concatenate(parts)
+        values: Array = parts[0] if len(parts) == 1 else np.concatenate(parts)
+        return values
 
     def flat(self, begin: int, count: int) -> Floats:
         """Return some elements, counted over all arrays."""

@@ -654,7 +654,8 @@ class RoundService:
         except Exception as error:  # noqa: BLE001 - the sums are kept, and the view shows any error
             _log.exception("cannot commit round %d", attempt.round)
             definitive = isinstance(error, AlgorithmError)
-            message = str(error) if definitive else f"cannot write the checkpoint of round {attempt.round}: {error}"
+            cause = str(error) or type(error).__name__
+            message = cause if definitive else f"cannot write the checkpoint of round {attempt.round}: {cause}"
             self._metrics.commits_failed.inc()
             attempt_id = {"round": attempt.round, "attempt": attempt.spec.attempt}
             reason = error.reason if isinstance(error, DisagreementError | StateLostError) else Reason.STRATEGY_FAILED

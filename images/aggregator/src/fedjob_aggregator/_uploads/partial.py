@@ -225,6 +225,7 @@ class PartialUpload:
 async def _move_unless_idle(move: Callable[[Receiving, int], Awaitable[None]], into: _Range, seconds: float) -> None:
     """Move a range, and interrupt it once nothing has arrived for some time."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def check(seen_bytes: int) -> None:
         nonlocal timer

@@ -5,14 +5,13 @@ the aggregator's rule says. With 30 scale bits, 0.25 at weight 40 adds ``40 * ri
 folded together, as the rows of a matrix of shape (clients, values).
 """
 
-import math
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
 import numpy as np
 
-from fedjob_client._training.encoding import EncodedUpdate, data_reader, schema_of, weighted_values
+from fedjob_client._training.encoding import EncodedUpdate, schema_of, weighted_values
 from fedjob_protocol._numerics.accumulator import BLOCK_ELEMENTS, Accumulator, NumpyKernels, Sums, largest_value
 from fedjob_protocol._numerics.array_types import Values
 from fedjob_protocol._numerics.clipping import PIECE_ELEMENTS, clipping, fold_scaled
@@ -38,11 +37,7 @@ def clipping_of(update: EncodedUpdate, rule: SumRule) -> tuple[float, float | No
 
 def fold_update(accumulator: Accumulator, update: EncodedUpdate, rule: SumRule, factor: float) -> None:
     """Add an update, scaled by the factor of `clipping_of`."""
-    terms = {"scale_bits": rule.scale_bits, "weight": rule.weight(update.examples)}
-    if update.rounding and update.rounding.grids.is_shared:
-        update.rounding.fold(accumulator, NumpyKernels(), data_reader(update), limit=math.inf, **terms)
-        return
-    fold = partial(accumulator.fold, NumpyKernels(), **terms)
+    fold = partial(accumulator.fold, NumpyKernels(), scale_bits=rule.scale_bits, weight=rule.weight(update.examples))
     for begin, values in weighted_values(update):
         if factor < 1.0:
             fold_scaled(fold, begin, values, factor)

@@ -11,6 +11,7 @@ from typing import Final
 
 from fedjob_operator._api.resolve import (
     algorithm_name,
+    client_privacy,
     has_on_demand_pods,
     min_clients,
     min_reports,
@@ -48,6 +49,7 @@ from fedjob_protocol._codes.errors import shortened
 from fedjob_protocol._codes.reasons import BEFORE_PODS, NO_QUORUM, UNREADY, Reason
 from fedjob_protocol._federation.jobs import PodWait
 from fedjob_protocol._federation.obstacles import POD_WAITS, pod_obstacle
+from fedjob_protocol._privacy.settings import secure_aggregation
 from fedjob_protocol.config import Device
 
 TERMINAL: Final = frozenset({Phase.COMPLETE, Phase.FAILED})
@@ -385,6 +387,9 @@ def quorum_remedy(job: FederatedJob, available: int) -> str:
     if traits(spec).needs_all_sites:
         remedy = "to go on without one, start a new job that does not list it"
         return f"strategy {algorithm_name(spec)} needs all sites; {remedy}"
+    secure = secure_aggregation(client_privacy(spec))
+    if secure is not None and available < secure.min_parties:
+        return f"the job continues when they return; secure aggregation needs {secure.min_parties} parties"
     return f"the job continues when they return; a new job with {' and '.join(settings)} would go on without them"
 
 
