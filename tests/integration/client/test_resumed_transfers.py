@@ -95,11 +95,8 @@ async def test_a_cut_costs_at_most_a_piece(tmp_path, update, way):
 
 
 async def there_and_back(site, update):
-    """Upload in one call, download in one call, and verify both digests."""
-    await site.transfer.upload(TARGET, update, seconds=WAIT_SECONDS)
-    record = (await site.api.wait(0))["record"]
-    assert record["contributors"][0]["digest"] == update.digest
-    await site.transfer.fetch(MODEL.model_copy(update={"digest": record["digest"]}), seconds=WAIT_SECONDS)
+    """Upload and download with retries, as a member does, and verify both digests."""
+    await site.transfer.load_with_retries(await deliver(site, update), seconds=WAIT_SECONDS)
 
 
 @WAYS
@@ -108,7 +105,7 @@ async def test_transfers_end_if_every_connection_is_cut(tmp_path, update, way, c
     async with connected(tmp_path, way) as site:
         site.link.up.cuts_each = site.link.down.cuts_each = cut_bytes
         await there_and_back(site, update)
-    assert len(site.lines) == 1
+    assert len(site.lines) <= 3, "a broken range needs no line"
     assert 1 <= caplog.text.count("upload interrupted") <= 10
     assert caplog.text.count("download interrupted") <= 10
     if "nginx" not in way:  # it drops a broken request

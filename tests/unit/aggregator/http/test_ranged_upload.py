@@ -114,6 +114,15 @@ async def test_a_paused_upload_keeps_its_bytes_and_holds_nobody_up(tmp_path):
         assert await put_all(api, (1, 2, None)) == 200
 
 
+async def test_a_committed_round_frees_what_has_arrived_in_part(tmp_path):
+    async with in_round(tmp_path, clients=2) as api:
+        await put_all(api, (None, 0))
+        await api.open(1, clients=2, attempt=2, clientsPerRound=1)
+        assert await put_all(api, client=1, attempt=2) == 200
+        await api.wait(1)
+        assert not api.service._receiver._area._in_memory
+
+
 async def test_a_silent_upload_gives_way_if_there_is_no_other_room(tmp_path, monkeypatch):
     monkeypatch.setattr("fedjob_aggregator._storage.staging.PATIENCE_SECONDS", 0.01)
     async with in_round(tmp_path, clients=2, staging_bytes=len(BODY), idle_seconds=0.05) as api:

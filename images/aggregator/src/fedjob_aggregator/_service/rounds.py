@@ -663,6 +663,7 @@ class RoundService:
             return
         await self._acknowledged()
         self._writer.end_round()
+        self._receiver.end_round()
         if attempt.round == 0:
             assert self.store.tensors is not None
             self._receiver.expect(self.store.tensors)
