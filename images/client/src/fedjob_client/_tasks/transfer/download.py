@@ -71,7 +71,7 @@ class Download(RangeDownload):
         self.data = memoryview(b"")
         make_room(total)  # returns freed memory to the system before a large allocation
         try:
-            shared = shared_bytes(total)  # a script then reads the model in place
+            shared = shared_bytes(total) if self.form.is_for_trainer else None  # a script reads it in place
             self.data = (np.empty(total, dtype=np.uint8) if shared is None else shared).data
         except MemoryError:
             message = f"{size_text}, more than fit into memory"

@@ -129,7 +129,7 @@ class ModelCache:
         """Return a file that belongs to a model, and is verified by its use."""
         origin = source.model_copy(update={"model_url": url, "digest": None})
         seconds = deadline - asyncio.get_running_loop().time()
-        return (await self._download(origin, seconds, CHECKPOINT)).data
+        return (await self._download(origin, seconds, ModelForm(is_for_trainer=False))).data
 
     async def _decoded(self, source: ModelOrigin, seconds: float, form: ModelForm = CHECKPOINT) -> LoadedModel:
         download = await self._download(source, seconds, form)

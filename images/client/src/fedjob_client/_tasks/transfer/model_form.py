@@ -22,6 +22,8 @@ class ModelForm:
     """False if the aggregator's checksum may stand in for the SHA-256, which takes twenty times as long."""
     is_signed: bool = False
     """True for a party of a secure sum. It signs what it has received, so that no other party gets another model."""
+    is_for_trainer: bool = True
+    """False for a file that only leads to a model. It would displace a model from the memory shared with a script."""
     keeps_last: bool = True
     """False if nothing needs the last model during the download."""
     initial: ModelOrigin | None = None
