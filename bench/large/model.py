@@ -13,6 +13,7 @@ import torch
 from bench.large.workload import COLUMNS, Workload
 
 STEP: Final = 1 / 16
+FACTORS: Final = 3
 
 
 class Model(torch.nn.Module):
@@ -23,6 +24,9 @@ class Model(torch.nn.Module):
         for number in range(tensors):
             values = torch.empty(rows, COLUMNS, dtype=getattr(torch, dtype)).copy_(_initial_row(number))
             self.register_parameter(f"layer{number:05}", torch.nn.Parameter(values))
+        parameters = list(self.parameters())
+        self.groups = [parameters[number::FACTORS] for number in range(min(FACTORS, tensors))]
+        """The parameters with the same factor, which one call trains."""
 
 
 class Deviation(NamedTuple):
@@ -44,8 +48,8 @@ def direction_of(client: int, work: Workload) -> Any:
 def train(model: Model, direction: Any) -> None:
     """Move each tensor along the direction."""
     with torch.no_grad():
-        for number, parameter in enumerate(model.parameters()):
-            parameter.add_(direction, alpha=_factor(number))
+        for number, group in enumerate(model.groups):
+            torch._foreach_add_(group, [direction] * len(group), alpha=_factor(number))
 
 
 def deviation(tensors: Iterable[Any], work: Workload) -> Deviation:
@@ -67,7 +71,7 @@ def _initial_row(number: int) -> Any:
 
 
 def _factor(number: int) -> float:
-    return STEP * (1 + number % 3)
+    return STEP * (1 + number % FACTORS)
 
 
 def _normal(seed: int, rows: int) -> Any:
