@@ -4,6 +4,7 @@ import gc
 import os
 from contextlib import ExitStack, closing, suppress
 
+import numpy as np
 import pytest
 
 from fedjob_client._instrumentation.step_meter import StepMeter
@@ -12,6 +13,8 @@ from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
+from fedjob_protocol._numerics.packed_arrays import decode_packed
+from fedjob_protocol._numerics.tensors import encode
 from fedjob_protocol.config import DataConfig, Device, ModelConfig
 
 
@@ -22,7 +25,8 @@ class Killed(BaseException):
 class OneClientJob:
     """A job whose global model is its one client's. It outlasts the runs of the script, as a job outlasts a kill."""
 
-    def __init__(self, *, share=1.0, origin=None, is_private=False, **training):
+    def __init__(self, *, share=1.0, origin=None, is_private=False, packs=True, **training):
+        self._packs = packs
         self.share = share
         """The client's weight in the mean. Below 1, it has a partner that never moves."""
         self.training = training
@@ -96,6 +100,8 @@ class OneClientJob:
 
     def _request(self, number, base, training):
         params = {name: array.copy() for name, array in self.models[base].items()}
+        if self._packs and all(array.dtype == np.float32 for array in params.values()):
+            params, _ = decode_packed(encode(params))  # as a client downloads it
         reference, self._reference = self._reference, None
         kept = dict(self.kept[base])
         return StepRequest(round=number, params=params, training=training, kept=kept, columns=(), reference=reference)

@@ -16,7 +16,7 @@ from fedjob_client.errors import _MisuseError
 from fedjob_client.script._optimizers import optimizers_in, parameters_of
 from fedjob_client.script._schedules import Schedules, unlisted
 from fedjob_client.script._watch.census import Census
-from fedjob_client.torch._tensors import _set_modes
+from fedjob_client.torch._tensors import _set_modes, parameters_in
 
 
 class Carried:
@@ -47,7 +47,7 @@ class Carried:
         """For each parameter that this pass has stepped, the mark of the gradient that the last step has used."""
         self.notes: dict[str, Any] = {}
         """Plain data that a watcher leaves for the next pass."""
-        self._drop_gradients()
+        self._drop_gradients(self._parameters())
 
     def state_dict(self) -> dict[str, Any]:
         """Return the state, which is empty if there is nothing to store."""
@@ -84,7 +84,7 @@ class Carried:
                 _regroup(optimizer, groups, parameters)
         for module in self._modules:
             _set_modes(module, modes)
-        self._drop_gradients()
+        self._drop_gradients(parameters)
         for place, gradient in state.get("gradients", {}).items():
             parameters[place].grad = _unpacked(gradient).to(parameters[place].device)
 
@@ -97,13 +97,14 @@ class Carried:
 
     def drop_used_gradients(self) -> None:
         """Free the gradients, except those that accumulate for a step of the next pass."""
-        unused = [(item, item.grad) for item in self._parameters() if self._awaits_step(item)]
-        self._drop_gradients()
+        parameters = [item for item in self._parameters() if item.grad is not None]
+        unused = [(item, item.grad) for item in parameters if self._awaits_step(item)]
+        self._drop_gradients(parameters)
         for parameter, gradient in unused:
             parameter.grad = gradient
 
     def _parameters(self) -> list[Any]:
-        of_modules = [parameter for module in self._modules for parameter in module.parameters()]
+        of_modules = [parameter for module in self._modules for parameter in parameters_in(module)]
         return list({id(item): item for item in (*of_modules, *self._others)}.values())
 
     def _after_step(self, optimizer: Any, *_: Any) -> None:
@@ -116,7 +117,7 @@ class Carried:
     def _awaits_step(self, parameter: Any) -> bool:
         gradient = parameter.grad
         has_optimizer = id(parameter) in self._optimized or id(parameter) in self._used
-        if gradient is None or not has_optimizer:
+        if not has_optimizer:
             return False
         if mark := self._used.get(id(parameter)):
             used, version = mark
@@ -124,10 +125,10 @@ class Carried:
                 return False
         return bool(gradient.is_sparse or gradient.any())
 
-    def _drop_gradients(self) -> None:
+    def _drop_gradients(self, parameters: Sequence[Any]) -> None:
         for optimizer in self._kept_optimizers:  # that of Opacus has further gradients
             optimizer.zero_grad(set_to_none=True)
-        for parameter in self._parameters():
+        for parameter in parameters:
             parameter.grad = None
 
 

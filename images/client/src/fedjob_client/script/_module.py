@@ -5,7 +5,7 @@ tensor with several names is in the job's model once; its further names are *ali
 """
 
 import sys
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Any, Final
 
@@ -24,11 +24,12 @@ from fedjob_client.script._watch.census import Census, take_census
 from fedjob_client.script._watch.copies import CopyWatch
 from fedjob_client.script._watch.evaluations import EvaluationWatch
 from fedjob_client.script._watch.passes import PassWatch
+from fedjob_client.torch import _blocks as blocks
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
 from fedjob_client.torch._determinism import reproducible
 from fedjob_client.torch._device import ELSEWHERE, choose_device, devices_of_steps
-from fedjob_client.torch._difference import TensorSnapshot
+from fedjob_client.torch._difference import TensorSnapshot, packed_for
 from fedjob_client.torch._frozen import has_personal_output, is_of_layer, sketch_of
 from fedjob_client.torch._internals import Feature, require
 from fedjob_client.torch._proximal import each_step
@@ -37,11 +38,13 @@ from fedjob_client.torch._tensors import (
     as_array,
     fingerprint,
     halves_of,
+    parameters_in,
     stored_bytes,
     stored_view,
     tensors_of,
 )
 from fedjob_client.trainer import Array, Params, check_shapes
+from fedjob_protocol._numerics.packed_arrays import PackedArrays
 from fedjob_protocol.config import Device
 
 _WRAPPED: Final = {
@@ -90,13 +93,18 @@ class ModuleModel:
         exclude = launch.context.model.exclude
         with _in_script_words():
             self._entries = roles.assign(module, shared=self._shared, also_shared=sharing.also_shared, exclude=exclude)
-        self._aliases = roles.aliases_of(module, self._entries)
-        self._lacks_tokens = _lacks_new_tokens(module, self._tensors().values())
+        self._aliases = roles.aliases_of(tensors_of(module), self._entries)
+        sent = [entry for entry in self._entries if entry.is_trained and entry.name not in self._aliases]
+        self._keys = {entry.name: entry.key for entry in sent}
+        """The module's names of the shared and local tensors, by their names in the job."""
+        self._local = {entry.name for entry in sent if entry.fate is roles.Fate.LOCAL}
+        tensors = self._tensors()
+        self._lacks_tokens = _lacks_new_tokens(module, tensors.values())
         self._constants = roles.constants_of(module, self._entries)
         self.carried = Carried(module, keep, census)
         self._passes = PassWatch(module, [*keep, *self.carried.unlisted], census)
-        self._evaluations = EvaluationWatch(module, self._tensors(), census)
-        self._copies = CopyWatch(self._tensors(), census, sharing.independent) if launch.has_origin else None
+        self._evaluations = EvaluationWatch(module, tensors, census)
+        self._copies = CopyWatch(tensors, census, sharing.independent) if launch.has_origin else None
         self._sharing = sharing
         self._stepped_on: set[str] = set()
         if launch.context.device is Device.GPU and self.device() == "cpu":
@@ -110,8 +118,8 @@ class ModuleModel:
         return self._passes.has_stepped
 
     def weights(self) -> Iterable[Any]:
-        """Return the shared and local tensors."""
-        return self._tensors().values()
+        """Yield the shared and local tensors. Only a script that keeps something asks for them."""
+        yield from self._tensors().values()
 
     def facts(self) -> ModelFacts:
         """Describe the model. A site leaves out its constant tensors, since they may hold its data."""
@@ -135,8 +143,8 @@ class ModuleModel:
 
     def device(self) -> str:
         """Return the name of the first GPU that has a parameter, or ``cpu``."""
-        names = (str(item.device) for item in self._module.parameters())
-        return next((name for name in names if name not in ("cpu", "meta")), "cpu")
+        names = (str(item.device) for item in parameters_in(self._module) if not item.is_cpu)
+        return next((name for name in names if name != "meta"), "cpu")
 
     def gpu_problem(self) -> str | None:
         """Return why the model trains on the CPU, if that is known. A framework may move it there only afterwards."""
@@ -148,8 +156,8 @@ class ModuleModel:
 
     def halves(self) -> dict[str, str]:
         """Return the tensors in 16 bits."""
-        tensors = tensors_of(self._module)  # a pass without examples may have removed some
-        return halves_of({entry.name: tensors[entry.key] for entry in self._sent() if entry.key in tensors})
+        halves = halves_of(tensors_of(self._module))  # a pass without examples may have removed some
+        return {name: halves[key] for name, key in self._keys.items() if key in halves}
 
     def arrays(self, names: Container[str] | None = None) -> Iterator[tuple[str, Array]]:
         """Yield the tensors as arrays."""
@@ -163,10 +171,7 @@ class ModuleModel:
 
     def load(self, params: Params) -> None:
         """Set some of the job's tensors."""
-        tensors = self._tensors()
-        with torch.no_grad():
-            for name, array in params.items():
-                tensors[name].copy_(_borrowed(array, tensors[name]))
+        _copy_into(self._tensors(), params)
 
     @contextmanager
     def training(self, params: Params, config: WatchedConfig, room: Room) -> Iterator[Finish]:
@@ -176,22 +181,26 @@ class ModuleModel:
                 "the adapter would lack the embeddings of tokens that the script has added; train them with PEFT's "
                 "modules_to_save or trainable_token_indices, or name them in also_shared"
             )
-        tensors = self._load(params)
-        start = TensorSnapshot(tensors, params, is_only_copied=True)
-        shared_names = {entry.name for entry in self._entries if entry.fate is roles.Fate.SHARED}
-        shared = {name: value for name, value in tensors.items() if name in shared_names}
+        tensors = self._tensors()
+        packed = self._load(tensors, params)
+        start = TensorSnapshot(tensors, params, is_only_copied=True, packed=packed)
+        shared = {name: value for name, value in tensors.items() if name not in self._local}
+        has_finished = False
         needs_term = bool(config.proximal_mu)
         factor = object.__getattribute__(config, "rate_factor")  # this must not count as the script's read
 
         def finish() -> Change:
+            nonlocal has_finished
+            has_finished = True
             if needs_term and not term.was_added:
                 raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
             copies.close()
             with _in_script_words():
-                self._check_tensors()
+                state = self._module.state_dict(keep_vars=True)
+                self._check_tensors(state)
                 watch.close()
                 self.carried.drop_used_gradients()  # frees memory for the difference
-                delta, _ = start.changes(self._tensors(), room.empty)
+                delta, _ = start.changes(self._tensors(state), room.empty)
                 step_sizes = term.corrected.sizes() if term.corrected else None
             return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
 
@@ -212,34 +221,35 @@ class ModuleModel:
             object.__setattr__(config, "proximal_mu", 0.0)
             object.__setattr__(config, "correction", None)
             yield finish
-        self.carried.drop_used_gradients()  # a pass without examples has not called `finish`
+        if not has_finished:  # a pass without examples
+            self.carried.drop_used_gradients()
 
     @contextmanager
     def evaluating(self, params: Params) -> Iterator[None]:
         """Load the job's model, in evaluation mode and without gradients."""
-        tensors = self._load(params)
+        tensors = self._tensors()
+        self._load(tensors, params)
         self._module.eval()
         with reproducible(), torch.no_grad(), self._evaluations.watching(tensors):
             yield
 
-    def _tensors(self) -> dict[str, Any]:
-        """Return the shared and local tensors, by their names in the job."""
-        tensors = tensors_of(self._module)
-        return {entry.name: tensors[entry.key] for entry in self._sent()}
+    def _tensors(self, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Return the shared and local tensors, by their names in the job. ``state`` saves taking the state dict."""
+        tensors = tensors_of(self._module, state)
+        return {name: tensors[key] for name, key in self._keys.items()}
 
-    def _sent(self) -> Iterator[roles.Entry]:
-        return (entry for entry in self._entries if entry.is_trained and entry.name not in self._aliases)
-
-    def _load(self, params: Params) -> dict[str, Any]:
-        """Begin a step with the job's model, and return `_tensors`."""
+    def _load(self, tensors: Mapping[str, Any], params: Params) -> PackedArrays | None:
+        """Begin a step with the job's model, and return that if it was loaded in blocks."""
         torch.backends.cudnn.benchmark = False  # it chooses kernels by their timing, so differently in each process
-        tensors = self._tensors()
+        if packed := packed_for(tensors, params):
+            blocks.load(tensors, packed)
+            return packed
         shapes = {name: stored_view(value) for name, value in tensors.items()}
         check_shapes(params, shapes, "the job's model does not fit the script's")
-        self.load(params)
+        _copy_into(tensors, params)
         if extra := {name: value for name, value in tensors.items() if name.endswith("_extra_state")}:
             self._module.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
-        return tensors
+        return None
 
     def _presets(self) -> Iterator[str]:
         """Yield the shared tensors that a script may have computed from its data, such as the weights of classes."""
@@ -253,10 +263,12 @@ class ModuleModel:
             if is_preset and not self._sharing.names(entry.key):
                 yield entry.name
 
-    def _check_tensors(self) -> None:
+    def _check_tensors(self, state: Mapping[str, Any]) -> None:
         """Raise `TrainerError` if the training has changed something that the job's model would lose."""
-        roles.check_kept(self._module, self._entries, self._constants)
-        if untied := sorted(self._aliases.items() - roles.aliases_of(self._module, self._entries).items()):
+        if changed := roles.changed_constants(self._module, self._entries, self._constants, state):
+            raise roles.lost_error(changed)
+        aliases = roles.aliases_of(tensors_of(self._module, state), self._entries) if self._aliases else {}
+        if untied := sorted(self._aliases.items() - aliases.items()):
             alias, name = untied[0]
             raise TrainerError(f"the training has untied {alias} from {name}; do that before script.rounds")
 
@@ -264,6 +276,12 @@ class ModuleModel:
         if self._launch.ranks is None:
             return 0
         return hash(tuple(fingerprint(value).checksum for value in self._tensors().values() if value.requires_grad))
+
+
+def _copy_into(tensors: Mapping[str, Any], params: Params) -> None:
+    with torch.no_grad():
+        for name, array in params.items():
+            tensors[name].copy_(_borrowed(array, tensors[name]))
 
 
 def _unwrapped(module: Any) -> Any:

@@ -77,6 +77,13 @@ def _lists_members() -> bool:
     return names == [["weight"], ["mean"], ["inner"]]
 
 
+def _copies_blocks() -> bool:
+    tensors = [_zeros(2).view(2, 1), _zeros()]
+    flat = _zeros(3) + torch.arange(3, device="cpu")
+    torch._foreach_copy_(tensors, torch._utils._unflatten_dense_tensors(flat, tensors))  # noqa: SLF001
+    return bool(torch.equal(torch._utils._flatten_dense_tensors(tensors), flat))  # noqa: SLF001
+
+
 def _lists_layer_hook(register: str, registry: str) -> bool:
     layer = torch.nn.Module()
     getattr(layer, register)(print)
@@ -127,6 +134,7 @@ _PROBES: Final[Mapping[Feature, Mapping[str, Callable[[], bool]]]] = {
     Feature.TRAINER: {
         "Tensor._version": _counts_writes,
         "Module._parameters, _buffers and _modules": _lists_members,
+        "_foreach_copy_, _flatten_dense_tensors and _unflatten_dense_tensors": _copies_blocks,
         "_BatchNorm": _covers_batch_norms,
         **{f"Module.{name}": partial(_lists_layer_hook, method, name) for name, method in _LAYER_HOOKS.items()},
         **{f"Tensor.{name}": partial(_lists_tensor_hook, method, name) for name, method in _TENSOR_HOOKS.items()},

@@ -102,9 +102,8 @@ def assign(model: Any, *, shared: str, also_shared: Sequence[str], exclude: Sequ
     return entries
 
 
-def aliases_of(model: Any, entries: Sequence[Entry]) -> dict[str, str]:
+def aliases_of(tensors: Mapping[str, Any], entries: Sequence[Entry]) -> dict[str, str]:
     """Return the first name of each shared tensor that has several, by its further names."""
-    tensors = tensors_of(model)
     first_names: dict[int, str] = {}
     aliases = {}
     for entry in entries:
@@ -135,16 +134,12 @@ def constants_of(
     return fingerprints
 
 
-def check_kept(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> None:
-    """Raise `TrainerError` if a training has changed something that the job's model would lose."""
-    if changed := changed_constants(model, entries, before):
-        raise lost_error(changed)
-
-
-def changed_constants(model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint]) -> list[str]:
+def changed_constants(
+    model: Any, entries: Sequence[Entry], before: Mapping[str, Fingerprint], state: Mapping[str, Any] | None = None
+) -> list[str]:
     """Return the constants that a training has changed; raise `TrainerError` if it has added or removed a tensor."""
     saved = {entry.key for entry in entries if entry.is_saved}
-    state = model.state_dict(keep_vars=True)
+    state = model.state_dict(keep_vars=True) if state is None else state
     now = {key for key, value in state.items() if torch.is_tensor(value)}
     if now != saved:
         raise TrainerError(

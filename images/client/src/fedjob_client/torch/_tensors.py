@@ -18,14 +18,24 @@ from fedjob_protocol._numerics.state_dict import as_floats, as_type
 from fedjob_protocol._numerics.tensors import DType, half_type
 
 HALF_TYPES: Final = {DType.BF16: torch.bfloat16, DType.F16: torch.float16}
+PLAIN_TYPES: Final = frozenset({torch.Tensor, torch.nn.Parameter})
 
 
 def tensors_of(model: Any, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the tensors of a module's state dict, and its non-persistent buffers. ``state`` saves taking that dict."""
     state = model.state_dict(keep_vars=True) if state is None else state
     in_state_dict = {name: value for name, value in state.items() if isinstance(value, torch.Tensor)}
-    saved = {id(value) for value in in_state_dict.values()}
-    return {name: value for name, value in model.named_buffers() if id(value) not in saved} | in_state_dict
+    buffers = list(model.named_buffers())
+    saved = set(map(id, in_state_dict.values())) if buffers else set()
+    return {name: value for name, value in buffers if id(value) not in saved} | in_state_dict
+
+
+def parameters_in(model: Any) -> list[Any]:
+    """Return ``model.parameters()`` several times faster, but a tied parameter once for each of its names."""
+    kind = type(model)
+    if (kind.parameters, kind.named_parameters) != (torch.nn.Module.parameters, torch.nn.Module.named_parameters):
+        return list(model.parameters())
+    return [item for layer in model.modules() for item in layer._parameters.values() if item is not None]  # noqa: SLF001 - probed
 
 
 @contextmanager
@@ -89,7 +99,7 @@ def stored_bytes(value: Any) -> int:
 
 def is_plain(value: Any) -> bool:
     """Return whether a tensor is PyTorch's own. A subclass may keep other values than those that are copied into it."""
-    return type(value) in (torch.Tensor, torch.nn.Parameter)
+    return type(value) in PLAIN_TYPES
 
 
 def halves_of(tensors: Mapping[str, Any]) -> dict[str, str]:

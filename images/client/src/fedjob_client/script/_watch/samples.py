@@ -3,6 +3,7 @@
 import math
 import sys
 from collections.abc import Mapping
+from functools import cached_property
 from typing import Any, Final
 
 import numpy as np
@@ -65,11 +66,16 @@ class Lookup:
     """Finds the tensor of a model that has the values of another one. It samples each only once."""
 
     def __init__(self, tensors: Mapping[str, Any]) -> None:
-        self._by_shape: dict[Any, dict[str, Any]] = {}
-        for name, value in tensors.items():
-            if is_weight(value):
-                self._by_shape.setdefault(value.shape, {})[name] = value
+        self._tensors = tensors
         self._samples: dict[str, Any] = {}
+
+    @cached_property  # most passes look nothing up
+    def _by_shape(self) -> dict[Any, dict[str, Any]]:
+        by_shape: dict[Any, dict[str, Any]] = {}
+        for name, value in self._tensors.items():
+            if is_weight(value):
+                by_shape.setdefault(value.shape, {})[name] = value
+        return by_shape
 
     def name_of(self, value: Any) -> str | None:
         """Return the name of a tensor that equals a value, in the coarser of their types."""
