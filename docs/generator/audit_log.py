@@ -15,7 +15,7 @@ def audit_log() -> str:
         "site](../consortium/what-leaves.md) shows how to read the log, and [Site outputs](outputs.md) describes each "
         "kind of message.",
         keys.table(keys.schema(Entry)),
-        "A line omits the keys that do not apply. An upload in pieces has one line before its first piece, and "
+        "A line omits the keys that do not apply. An upload in ranges has one line before its first byte, and "
         "another each time that it resumes; each describes the whole update.",
         "The client never shortens the log. You can move the file away at any time, and the next line starts a new "
         "one.",

@@ -145,7 +145,7 @@ def _await_participants(context: Context, current: CurrentRound, view: RoundView
 def _may_succeed_later(context: Context, current: CurrentRound, view: RoundView | None) -> bool:
     """Return whether to open an attempt that lacks members now. A round grants them one deadline to return."""
     is_running = view is not None and view.attempt == current.attempt  # it only gets the term of this operator
-    if is_running:
+    if is_running and current.selected:
         return True
     return not context.status.failed_attempts and awaited_outage(context, current, view=None) is not None
 
