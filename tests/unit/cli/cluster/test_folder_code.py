@@ -153,15 +153,21 @@ def test_a_project_that_does_not_fit_is_refused_until_the_rest_is_ignored(tmp_pa
     assert archive(tmp_path).files == SOURCE
 
 
-def test_a_home_directory_or_a_folder_with_too_many_others_is_refused(tmp_path, monkeypatch):
+def test_a_folder_with_too_many_others_is_refused(tmp_path, monkeypatch):
     write_files(tmp_path, PROJECT)
     monkeypatch.setattr(selection, "MAX_FOLDERS", 3)
     with pytest.raises(UsageError, match="over 3 folders"):
         archive(tmp_path)
+
+
+def test_of_a_home_directory_only_the_imported_files_go(tmp_path, monkeypatch):
+    write_files(tmp_path, PROJECT | {"private.py": "", "other/project.py": ""})
+    in_project = archive(tmp_path).files
     for variable in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(variable, str(tmp_path))
-    with pytest.raises(UsageError, match="whole home directory"):
-        archive(tmp_path)
+    in_home = archive(tmp_path).files
+    assert in_home
+    assert {"private.py", "other/project.py"} <= set(in_project) - set(in_home)
 
 
 def test_the_archive_is_the_same_without_a_repository_or_git(tmp_path, monkeypatch):

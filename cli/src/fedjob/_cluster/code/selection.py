@@ -72,8 +72,9 @@ class Selection:
             self._add(code.folder / name, is_needed=True)
         for path in sorted(self._included):
             self._add(path)
-        # The folder of a notebook, often a home directory, is no part of a job that uses none of its modules.
-        if any(name.endswith(".py") and name not in code.modules for name in self.sizes):
+        # A home directory is no project. Nor is the folder of a notebook, if the job uses none of its modules.
+        is_home = Path(os.path.expanduser("~")).resolve().is_relative_to(code.folder)  # noqa: PTH111 - never raises
+        if not is_home and any(name.endswith(".py") and name not in code.modules for name in self.sizes):
             self._add_folder(needed, for_sites=for_sites)
         self._note_the_rest(code.folder)
 
@@ -121,9 +122,6 @@ class Selection:
     def _candidates(self, entered: set[Path]) -> Iterator[Path]:
         """Yield the Python files and hidden files. The ``entered`` folders are searched whatever they are called."""
         top = self._code.folder
-        if Path(os.path.expanduser("~")).resolve().is_relative_to(top):  # noqa: PTH111 - never raises
-            problem = f"the job's code is in {top}, so the Python files of your whole home directory would be sent"
-            raise UsageError(problem, remedy="Give the job and its code a folder of their own.")
         for count, (folder, subfolders, files) in enumerate(os.walk(top)):
             if count == MAX_FOLDERS:
                 raise UsageError(
