@@ -2102,11 +2102,14 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   updateType:
-                    description: 'Send updates with 16 bits (Float16) or 8 bits (Int8)
-                      for each weight. Default: 32 bits.'
+                    description: 'Int8, Int4 and Int2 round the updates and the model''s
+                      steps to so many bits for each weight. Float16 rounds only the
+                      updates. Default: nothing is rounded.'
                     enum:
                     - Float16
                     - Int8
+                    - Int4
+                    - Int2
                     type: string
                   vectorize:
                     description: Train the clients that share a pod or process (`clientsPerPod`)
@@ -2853,12 +2856,13 @@ spec:
                     minimum: 0
                     type: integer
                   progress:
-                    description: Each client's device, step and loss, once the attempt
-                      has lasted 30 seconds.
+                    description: Each client's device, step, loss and transfer, once
+                      the attempt has lasted 30 seconds.
                     properties:
                       clients:
-                        description: The first 32 of them, by index. Of the clients
-                          that share a pod, only the one that is training.
+                        description: '32 of them: those with a stalled upload, then
+                          the first by index. Of the clients that share a pod, only
+                          the one that is training.'
                         items:
                           description: The training of one client. A figure is unset
                             if the trainer, the site or the job's privacy does not
@@ -2902,6 +2906,44 @@ spec:
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
+                            transfer:
+                              description: While it fetches or uploads a large model.
+                              properties:
+                                bytes:
+                                  description: Bytes that have arrived.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                bytesPerSecond:
+                                  description: Mean rate until the last progress.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                direction:
+                                  description: Download or Upload.
+                                  maxLength: 1024
+                                  type: string
+                                retries:
+                                  description: Number of its requests that have failed.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                stalledSince:
+                                  description: Time of the last progress, if there
+                                    has been none for a minute.
+                                  format: date-time
+                                  maxLength: 64
+                                  type: string
+                                totalBytes:
+                                  description: Bytes of the whole transfer, once they
+                                    are known.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                              required:
+                              - direction
+                              - bytes
+                              type: object
                           required:
                           - client
                           - state
@@ -3196,12 +3238,13 @@ spec:
                     minimum: 0
                     type: integer
                   progress:
-                    description: Each client's device, step and loss, once the attempt
-                      has lasted 30 seconds.
+                    description: Each client's device, step, loss and transfer, once
+                      the attempt has lasted 30 seconds.
                     properties:
                       clients:
-                        description: The first 32 of them, by index. Of the clients
-                          that share a pod, only the one that is training.
+                        description: '32 of them: those with a stalled upload, then
+                          the first by index. Of the clients that share a pod, only
+                          the one that is training.'
                         items:
                           description: The training of one client. A figure is unset
                             if the trainer, the site or the job's privacy does not
@@ -3245,6 +3288,44 @@ spec:
                               maximum: 9007199254740991
                               minimum: 0
                               type: integer
+                            transfer:
+                              description: While it fetches or uploads a large model.
+                              properties:
+                                bytes:
+                                  description: Bytes that have arrived.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                bytesPerSecond:
+                                  description: Mean rate until the last progress.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                direction:
+                                  description: Download or Upload.
+                                  maxLength: 1024
+                                  type: string
+                                retries:
+                                  description: Number of its requests that have failed.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                                stalledSince:
+                                  description: Time of the last progress, if there
+                                    has been none for a minute.
+                                  format: date-time
+                                  maxLength: 64
+                                  type: string
+                                totalBytes:
+                                  description: Bytes of the whole transfer, once they
+                                    are known.
+                                  maximum: 9007199254740991
+                                  minimum: 0
+                                  type: integer
+                              required:
+                              - direction
+                              - bytes
+                              type: object
                           required:
                           - client
                           - state

@@ -161,13 +161,12 @@ def test_a_folder_with_too_many_others_is_refused(tmp_path, monkeypatch):
 
 
 def test_of_a_home_directory_only_the_imported_files_go(tmp_path, monkeypatch):
-    write_files(tmp_path, PROJECT | {"private.py": "", "other/project.py": ""})
+    write_files(tmp_path, {"src/train.py": "import wide", "src/wide.py": "", "private.py": "", "other/project.py": ""})
     in_project = archive(tmp_path).files
     for variable in ("HOME", "USERPROFILE"):
         monkeypatch.setenv(variable, str(tmp_path))
-    in_home = archive(tmp_path).files
-    assert in_home
-    assert {"private.py", "other/project.py"} <= set(in_project) - set(in_home)
+    assert archive(tmp_path).files == ["src/train.py", "src/wide.py"]
+    assert {"private.py", "other/project.py"} <= set(in_project)
 
 
 def test_the_archive_is_the_same_without_a_repository_or_git(tmp_path, monkeypatch):
