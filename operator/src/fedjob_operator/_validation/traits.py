@@ -41,7 +41,7 @@ from fedjob_protocol._user_code.settings import FLOWER_PACKAGE
 from fedjob_protocol.aggregator_api import Weighting
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.config import Device
-from fedjob_protocol.training import OPTIMIZERS
+from fedjob_protocol.training import OPTIMIZERS, UpdateType
 
 _Fields: TypeAlias = Callable[[FederatedJobSpec], Iterable[str]]
 
@@ -182,6 +182,12 @@ TRAINING_RULES: Final = (
         lambda traits: traits.trains and traits.keeps_memory,
         _field("training.updateType", lambda spec: spec.training.update_type),
         "keeps arrays at the clients, which would drift from the rounded ones that they send; remove it, or use FedAvg",
+    ),
+    # Random rounding is right only on average. Most values of Int2 are zero at most clients, and so is their median.
+    Rule(
+        lambda traits: traits.reads_each_site and not traits.has_site_code,
+        _field("training.updateType", lambda spec: spec.training.update_type is UpdateType.INT2),
+        "compares single updates, but those of Int2 are so coarse that only their mean is right; use Int4",
     ),
     Rule(
         lambda traits: traits.trains and traits.keeps_memory,
