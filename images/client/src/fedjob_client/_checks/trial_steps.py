@@ -31,6 +31,8 @@ from fedjob_client._lifecycle.workload import tables_part
 from fedjob_client._program.backend import idle_gpus
 from fedjob_client._program.loading import JobLoader
 from fedjob_client._tasks.training_checks import check_scales, check_training
+from fedjob_client._training.quantization import narrow_tensors
+from fedjob_client._training.random_rounding import check_roundable
 from fedjob_client._training.training import (
     checked_params,
     delta_of,
@@ -130,6 +132,7 @@ def _call_trainer(
     index = job.config.index
     base = job.call(index, partial(_init, results), step=(0, 0))
     job.take_initial(base)
+    _check_update_type(job, base, training)
     with watching_globals(own_modules(job.config)) as first:
         delta = job.call(index, partial(_train, results, base, training), step=(1, 0))
     if idle := idle_gpus(job.config, job.trainer):
@@ -148,6 +151,13 @@ def _call_trainer(
     elif not privacy_source():  # with secret noise, a repetition would differ anyway
         _check_restart(job, base, training, watches_globals=bool(first.changed) and is_quick_to_repeat)
     return base, _update_digest(delta, results["examples"])
+
+
+def _check_update_type(job: Loaded, base: Params, training: TrainingConfig) -> None:
+    """Refuse an ``updateType`` that round 1 would refuse."""
+    narrow_tensors(job.trainer, base, training, job.config.traits)
+    if training.update_type and training.update_type.integer_bits:
+        check_roundable(base)
 
 
 def _check_restart(job: Loaded, base: Params, training: TrainingConfig, *, watches_globals: bool) -> None:

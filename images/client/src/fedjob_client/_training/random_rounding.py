@@ -30,12 +30,13 @@ from fedjob_protocol._numerics.grid import (
     Grids,
     Spread,
     end_for,
+    is_worth_rounding,
     top_level,
     unit_for,
 )
 from fedjob_protocol._numerics.halves import difference
 from fedjob_protocol._numerics.rounded_update import BLOCK, LEVELS, SPREADS, UNITS, ReadData, Rounding, spreads_spec
-from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, xxh3_of
+from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, TensorSpec, xxh3_of
 from fedjob_protocol._privacy.masks import keystream
 
 FRACTION_BITS: Final = 16
@@ -45,6 +46,10 @@ _NEGLIGIBLE: Final = 2.0**-100
 _MARGIN: Final = 1.000001
 """Rounding to float32 makes no value larger by this factor."""
 _ZEROS: Final = memoryview(bytes(BLOCK * FRACTION_BITS // 8))
+_NO_EFFECT: Final = (
+    f"training.updateType: has no effect, since the update has no float32 matrix of at least {MIN_ELEMENTS} "
+    f"values and no vector of weights with more than {MAX_WHOLE_VECTOR:,}; remove the setting"
+)
 
 Update = TypeVar("Update", bound=EncodedUpdate)
 
@@ -66,6 +71,13 @@ class _Tensor(NamedTuple):
     levels: list[memoryview]
 
 
+def check_roundable(model: Params) -> None:
+    """Raise `SettingsError` if no tensor of a model is large enough for a grid."""
+    changes = (TensorSpec(name=name, dtype=DType.F32, shape=array.shape) for name, array in model.items())
+    if not any(map(is_worth_rounding, changes)):
+        raise SettingsError(_NO_EFFECT)
+
+
 def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: int, secret: bytes = b"") -> Update:
     """Round an update of a model. ``weight`` is the client's, and counts only if the grids are shared.
 
@@ -78,10 +90,7 @@ def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: 
     answer = TensorSchema.of([*answer.tensors, *spreads_spec(grids)])
     rounding = Rounding(grids=grids, answer=answer, has_channels=has_channels)
     if not rounding.rounded:
-        raise SettingsError(
-            f"training.updateType: has no effect, since the update has no float32 matrix of at least {MIN_ELEMENTS} "
-            f"values and no vector of weights with more than {MAX_WHOLE_VECTOR:,}; remove the setting"
-        )
+        raise SettingsError(_NO_EFFECT)
     weight = weight if grids.is_shared else 1
     places = {place.spec.name: place for place in header.placements}
     pieces = partial(_pieces, data_reader(update), update.base)
