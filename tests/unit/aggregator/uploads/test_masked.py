@@ -61,8 +61,8 @@ class Attempt:
         self.api, self.folder, self.root = api, folder, f"/v1/rounds/{number}"
         self.name = SumName(purpose=Purpose.UPDATE, round=number, attempt=attempt)
 
-    async def mask(self, groups, updates, job):
-        """Return the body of each party."""
+    async def announce(self, groups, updates, job):
+        """Open the attempt, and return the parties and their statements that they are ready."""
         name, context = self.name, digest_of("context", self.name.round)
         privacy = {"secureAggregation": {}}
         clients = sum(map(len, groups))
@@ -85,9 +85,14 @@ class Attempt:
             body = report.model_dump(mode="json", by_alias=True)
             status, answer, _ = await self.api.call("PUT", f"{self.root}/ready/{group[0]}", json=body)
             assert status == 200, answer
+        return parties, roster
+
+    async def mask(self, groups, updates, job):
+        """Return the body of each party."""
+        parties, roster = await self.announce(groups, updates, job)
         self.seal = seal_of(roster)
         self.sessions = {
-            group[0]: party.accept(name, tuple(roster)) for group, party in zip(groups, parties, strict=True)
+            group[0]: party.accept(self.name, tuple(roster)) for group, party in zip(groups, parties, strict=True)
         }
         return {party: session.body().lazy() for party, session in self.sessions.items()}
 
@@ -138,6 +143,18 @@ async def test_masked_rounds_give_the_plain_digest_also_after_a_restart(
             assert (await second.commit(bodies))["record"]["digest"] == expected["digest"]
     assert 8 * bodies[0].size / NUM_VALUES == pytest.approx(sent_bits, abs=0.1)
     assert 8 * (tmp_path / "4" / "update").stat().st_size / NUM_VALUES == pytest.approx(stored_bits, abs=0.1)
+
+
+@pytest.mark.parametrize(
+    ("groups", "remedy"), [(SINGLES[:3], "no examples at client-2: check"), (HOSTS[:2], "lower clientsPerPod")]
+)
+async def test_too_few_parties_are_explained_by_their_cause(tmp_path, groups, remedy):
+    async with running(tmp_path / "masked") as api:
+        await start(api, {})
+        await Attempt(api, tmp_path, 1).announce(groups, await updates_of(api), {})
+        view = await api.wait(1)
+    assert view["state"] == "Abandoned"
+    assert remedy in view["failed"][0]["message"]
 
 
 INT2 = {"updateType": "Int2"}

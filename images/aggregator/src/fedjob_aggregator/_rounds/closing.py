@@ -20,7 +20,7 @@ from fedjob_aggregator._rounds.parties import Parties
 from fedjob_aggregator._rounds.queries import Queries
 from fedjob_aggregator._rounds.state import Attempt, CloseReason, State, weight
 from fedjob_aggregator._rounds.transition import Step, continue_with, with_failed
-from fedjob_protocol._codes.errors import ErrorCode
+from fedjob_protocol._codes.errors import ErrorCode, shortened
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundEvent, advance
 
@@ -64,7 +64,11 @@ def _fix_roster(state: State, current: Attempt, parties: Parties) -> Step:
     min_parties = parties.least
     if num_with_examples < min_parties:
         problem = f"{num_with_examples} parties with examples are ready, but minParties is {min_parties}"
-        message = f"{problem}; a worker counts once: select more clients, or lower clientsPerPod"
+        remedy = "a worker counts once: select more clients, or lower clientsPerPod"
+        if empty_clients := parties.empty_clients:
+            names = shortened([current.participants[client].name for client in empty_clients], most=3)
+            remedy = f"no examples at {names}: check the data there, or select more clients"
+        message = f"{problem}; {remedy}"
         return abandon(state, with_failed(current, current.folded, Reason.QUORUM_LOST, message))
     return next_phase(state, replace(current, state=advance(current.state, RoundEvent.FIX_ROSTER)))
 

@@ -39,6 +39,11 @@ class Parties:
         return sum(ready.has_examples for ready in self.ready.values())
 
     @property
+    def empty_clients(self) -> list[int]:
+        """The clients of the parties that have no examples."""
+        return [client for ready in self.roster if not ready.has_examples for client in ready.examples]
+
+    @property
     def missing_clients(self) -> list[int]:
         """The clients of the parties whose masked input has not arrived."""
         return [client for party, ready in self.ready.items() if party not in self.offered for client in ready.examples]

@@ -83,7 +83,9 @@ def _describe_failures(context: Context, failures: Sequence[FailedClient]) -> st
     parts = []
     if transfers := given_up(context.job, failures):
         parts.append(transfers)
-    others = [failure for failure in failures if failure.reason != Reason.TRANSFER_FAILED]
+    # A sum with too few parties is no client's fault, though the aggregator notes it for each.
+    parts += [failure.message for failure in failures if failure.reason == Reason.QUORUM_LOST][:1]
+    others = [failure for failure in failures if failure.reason not in (Reason.TRANSFER_FAILED, Reason.QUORUM_LOST)]
     # If one client holds up a pod with many, all others fail with the same message. Show that one client first.
     if has_hosts(context.spec):
         others = _rarest_messages_first(others)

@@ -95,6 +95,12 @@ def test_the_job_fails_instead_of_waiting_if_configured():
     assert "1 reported, 2 needed" in job.status.message
 
 
+def test_a_sum_with_too_few_parties_is_explained_once_and_blames_no_client():
+    failed = [failure(client, Reason.QUORUM_LOST, "minParties is 3") for client in (1, 3)]
+    job, _ = settled(in_round(failed_attempts=2), abandoned(attempt=3, reported=(1, 3), failed=failed))
+    assert job.status.message == "round 1, attempt 3: 2 reported, 2 needed; minParties is 3"
+
+
 def test_a_trainer_that_raises_is_called_again_later_in_the_same_round():
     """The exception may come from an object store or a licence server; only the third one ends the job."""
     failed = [failure(3, message="ConnectionError: reset by peer")]
