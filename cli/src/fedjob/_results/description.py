@@ -403,12 +403,14 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
     if described.reason not in {None, state}:
         state += f" ({described.reason})"
     strategy = algorithm_name(job.spec)
+    update_type = job.spec.training.update_type
     return [
         ("job", job.metadata.name),
         ("state", state),
         ("cause", described.cause),
         ("next", described.remedy),
         ("strategy", "" if strategy == "FedAvg" else strategy),
+        ("updates", f"rounded to {update_type}" if update_type else ""),
         ("rounds", f"{summary.rounds or rounds_text(job.spec, 0)}{left}"),
         ("metric", summary.metric and f"{summary.metric}{best}"),
         ("helped", baseline_line(job)),

@@ -86,7 +86,9 @@ def utilization_lines(job: FederatedJob) -> list[tuple[str, str]]:
 
 
 def _special_remedy(job: FederatedJob, cause: str) -> str | None:
-    """Return the remedy that depends on a job's evaluation, workers or on-demand pods, if there is one."""
+    """Return the remedy that depends on a job's evaluation, rounding, workers or on-demand pods, if there is one."""
+    if cause == Activity.TRANSFERS and job.spec.training.update_type:
+        return f"The updates are rounded to {job.spec.training.update_type} already, so {_LONGER}."
     if cause == Activity.EVALUATION:
         return _evaluation_remedy(job)
     if cause == Activity.MISSING_PODS and has_on_demand_pods(job.spec):

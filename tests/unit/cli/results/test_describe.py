@@ -91,3 +91,9 @@ def test_a_complete_job_points_to_its_best_model(best):
     found = description(job, "j", at(0))
     assert found.remedy == "Download the model: `fedjob model pull j`."
     assert dict(facts(job, found))["model"] == f"round {best}, {chain_digest(best)}"
+
+
+@pytest.mark.parametrize(("update_type", "line"), [(None, ""), ("Int4", "rounded to Int4")])
+def test_it_says_whether_the_updates_are_rounded(update_type, line):
+    job = a_job().having(training={"updateType": update_type}).accepted().build()
+    assert dict(facts(job, description(job, "j", at(0))))["updates"] == line

@@ -56,8 +56,8 @@ def _updates_cut(job: FederatedJob, record: RoundRecord) -> str | None:
         return None
     return (
         f"in round {record.round}, the updates of {cut.tensor} grew so suddenly that {job.spec.training.update_type} "
-        f"cut off {cut.share:.0%} of their squares; their mean was scaled up for that, and the grid has grown; if the "
-        "training needs such jumps exactly, start a job with more bits in spec.training.updateType"
+        f"cut off {cut.share:.0%} of their squares; their mean was scaled up for that, and the grid has grown; later "
+        "jumps get no further warning; if the training needs them exactly, start a job without spec.training.updateType"
     )
 
 

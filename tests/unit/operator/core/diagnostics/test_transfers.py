@@ -104,3 +104,18 @@ def test_only_a_masked_job_without_shared_grids_is_warned(update_type, settings,
     job = a_job().having(privacy=MASKED, training={"updateType": update_type}, **settings).accepted().build()
     warnings = {each.reason: each.message for each in with_warnings(job, (), record(1, 0, 1, 2, cut=cut))}
     assert words in warnings["UpdatesNotSmaller"] if words else "UpdatesNotSmaller" not in warnings
+
+
+@pytest.mark.parametrize(("update_type", "advice"), [(None, "Send smaller updates"), ("Int4", "to Int4 already")])
+def test_describe_advises_rounding_only_to_a_job_without_it(update_type, advice):
+    job = a_job().having(training={"updateType": update_type})
+    lines = dict(utilization_lines(after(job, timed(dict.fromkeys(range(3), (2, 10))))))
+    assert advice in lines["idle"]
+
+
+def test_a_cut_is_named_with_a_remedy_that_also_fits_eight_bits():
+    job = a_job().having(training={"updateType": "Int8"}).accepted().build()
+    assert with_warnings(job, (), record(2, 0, 1, 2, cut=Cut(tensor="w", share=0.1))) == ()
+    (warning,) = with_warnings(job, (), record(2, 0, 1, 2, cut=Cut(tensor="w", share=0.99)))
+    assert "the updates of w grew so suddenly that Int8 cut off 99%" in warning.message
+    assert warning.message.endswith("start a job without spec.training.updateType")
