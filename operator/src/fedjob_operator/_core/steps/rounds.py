@@ -164,9 +164,29 @@ def _with_progress(
     rows = current.progress.clients if current.progress else ()
     if stalled := stalls(context.job, ((row.client, row.transfer) for row in rows if row.client in pending)):
         message += f"; {stalled}"
+    if refusal := _refused_task(context, current, view, pending):
+        message += f"; {refusal}"
     if transfers := given_up(context.job, view.failed):
         return progressing(context, status, Reason.TRANSFER_FAILED, f"{message}; {transfers}")
     return progressing(context, status, Reason.ROUND_IN_PROGRESS, message)
+
+
+def _refused_task(context: Context, current: CurrentRound, view: RoundView, pending: Sequence[int]) -> str | None:
+    """Name the first member that forbids its task. It is asked again, so only this tells why the round waits."""
+    if not context.seen.failures:
+        return None
+    for index in pending:
+        pod = context.pods.clients.get(index)
+        if pod is None or pod.relay is None:
+            continue
+        failure = context.seen.failures.get(_task_key(context, current, pod, view))
+        if failure and failure.code == ErrorCode.FORBIDDEN:
+            return f"{indexed_title(context.job, index)} refuses its task: {failure.message}"
+    return None
+
+
+def _task_key(context: Context, current: CurrentRound, pod: PodView, view: RoundView) -> str:
+    return task_key(pod, current.number, context.status.term, current.attempt, view.boot_id, revision(current))
 
 
 def _serve_pending(
@@ -270,8 +290,7 @@ def _assign(
     context: Context, step: Step, current: CurrentRound, pod: PodView, clients: Sequence[int], view: RoundView
 ) -> Step:
     """Return the step that also sends a ready pod the task of its participants, if it does not have it."""
-    key = task_key(pod, current.number, context.status.term, current.attempt, view.boot_id, revision(current))
-    if context.seen.accepted.get(pod.index) == key:
+    if context.seen.accepted.get(pod.index) == _task_key(context, current, pod, view):
         return step
     if current.number == 0 and (search := await_model_url(context, current.attempt, step)):
         return search

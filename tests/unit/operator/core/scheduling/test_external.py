@@ -10,6 +10,7 @@ from fedjob_operator._core.state.actions import (
     ReportFailure,
     StartTask,
 )
+from fedjob_protocol._codes.errors import ErrorCode
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._records.round_states import RoundState
 from tests.support.builders import a_job, at, decided, of_type, only, record, seen, settled
@@ -74,6 +75,17 @@ def test_a_disconnected_participant_is_reported_and_the_others_continue():
     task = only(decision, StartTask, lambda action: action.pod.index == 1)
     assert task.pod.url == "http://aggregator-0-0/v1/members/1"
     assert only(decision, ListReplaced), "registrations are checked continuously"
+
+
+def test_a_member_that_forbids_its_task_is_named_and_asked_again():
+    job = JOB.in_round(1, 0, 1, 2)
+    there = seen().aggregator(committed=0).ready(0).round(1, "Open").configured(1, 2)
+    task = only(decided(job, there), StartTask, lambda action: action.pod.index == 1)
+    written, decision = settled(job, there.failing(task, ErrorCode.FORBIDDEN, "approval: not approved"))
+    assert written.status.message.endswith("client 1 refuses its task: approval: not approved")
+    assert {action.pod.index for action in of_type(decision, StartTask)} == {0, 1, 2}
+    written, _ = settled(job, there.failing(task, ErrorCode.UNAVAILABLE))
+    assert "refuses" not in written.status.message
 
 
 def test_a_managed_client_creates_the_initial_model_if_available():
