@@ -40,6 +40,18 @@ class Counting(Stateful):
         self.calls = state["calls"]
 
 
+class Wide(Counting):
+    """Also has a matrix that is large enough to round."""
+
+    def init(self, seed):
+        return super().init(seed) | {"matrix": np.zeros((32, 32), dtype=np.float32)}
+
+    def train(self, params, config):
+        update = super().train(params, config)
+        delta = update.delta | {"matrix": np.ones_like(params["matrix"])}
+        return Update(delta=delta, num_examples=update.num_examples, metrics=update.metrics)
+
+
 class Stepping(Counting):
     """Multiplies its change of ``calls`` by its steps, and reports the batch size of an evaluation as its loss."""
 

@@ -159,10 +159,11 @@ def owned_task(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], 
     return task
 
 
-async def _to_thread(function: Callable[..., Any], *arguments: Any) -> Any:
+async def _to_thread(function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
+    call = partial(function, *arguments, **keywords)
     if not isinstance(running.get(), WholeClient):
-        return function(*arguments)
-    return await asyncio.wrap_future(running.get().new_thread().submit(partial(function, *arguments)))
+        return call()
+    return await asyncio.wrap_future(running.get().new_thread().submit(call))
 
 
 @contextmanager

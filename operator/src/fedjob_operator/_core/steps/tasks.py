@@ -46,6 +46,7 @@ from fedjob_protocol._messages.client_api import Destination, ModelOrigin
 from fedjob_protocol._messages.query_api import QueryPlan
 from fedjob_protocol._numerics.seeds import init_seed, training_seed
 from fedjob_protocol._privacy.credentials import range_name
+from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._registry.references import is_script
 from fedjob_protocol._steps.api import EACH_CLIENT, StepTask
 from fedjob_protocol.aggregator_api import SCALE_BITS, FailureReport, ModelReference, RoundView, SumRule
@@ -89,11 +90,17 @@ def start_task(
 def _weights_for_rounding(context: Context, current: CurrentRound) -> SumRule | None:
     """Return the rule by which clients weight their updates before they round them to integers, if they do."""
     update_type = context.spec.training.update_type
-    if update_type is None or update_type.integer_bits is None:
+    is_initial = current.number == 0  # the initial model travels whole, and a site refuses a rule for it
+    if is_initial or update_type is None or update_type.integer_bits is None:
         return None
-    weighting = update_weighting(context.spec)
-    count = len(current.selected)
-    return SumRule(scale_bits=SCALE_BITS, weighting=weighting, max_weight=current.max_weight, participants=count)
+    noise = differential(context.spec.privacy, PrivacyUnit.CLIENT)
+    return SumRule(
+        scale_bits=SCALE_BITS,
+        weighting=update_weighting(context.spec),
+        max_weight=current.max_weight,
+        participants=len(current.selected),
+        clip_norm=noise.clip_norm if noise else None,  # a site compares it with the norm that it has approved
+    )
 
 
 def base_of_round(job: FederatedJob, number: int) -> ModelReference | None:

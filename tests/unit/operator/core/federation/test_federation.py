@@ -81,6 +81,15 @@ def assert_cost_nothing(world):
     assert not any(status.failed_attempts or (status.startup and status.startup.retry_at) for status in world.statuses)
 
 
+@pytest.mark.costly
+@pytest.mark.parametrize("privacy", [None, MASKS], ids=["plain", "masked"])
+def test_sites_accept_all_tasks_of_a_job_with_rounded_updates(privacy):
+    group = SITE_GROUP | {"trainer": f"{counting.__name__}:Wide"}
+    world = world_of(JOB.having(clientGroups=[group], training={"updateType": "Int4"}, privacy=privacy))
+    status = world.run().status  # the world compares each task with its site's mandate
+    assert (status.phase, status.rounds.committed) == (Phase.COMPLETE, 2)
+
+
 def test_a_job_gives_the_model_of_pods_and_its_report():
     world = world_of()
     world.code = b"an archive"

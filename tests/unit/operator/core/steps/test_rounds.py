@@ -227,6 +227,15 @@ def test_the_initial_model_is_made_from_the_seed_of_the_job():
     assert only(decision, StartTask).task.seed == init_seed(seed=7)
 
 
+def test_a_task_with_rounding_has_only_the_rule_that_a_site_expects():
+    noise = {"unit": "Client", "noiseMultiplier": 2, "clipNorm": 3, "maxEpsilon": 1000, "delta": 1e-5}
+    job = a_job().having(training={"updateType": "Int4"}, privacy={"differential": noise}, evaluation={"modes": []})
+    _, initial = settled(job.in_round(0, 0), seen().aggregator().ready(0, 1, 2).round(0))
+    assert only(initial, StartTask).task.sum_rule is None
+    _, training = settled(job.in_round(1, 0, 1, 2), ALL_READY.round(1))
+    assert [action.task.sum_rule.clip_norm for action in of_type(training, StartTask)] == [3, 3, 3]
+
+
 def test_a_restarted_client_gets_its_task_again_in_the_same_attempt():
     job, what = a_job().in_round(1, 0, 1, 2), ALL_READY.round(1)
     task = only(settled(job, what)[1], StartTask, lambda action: action.pod.index == 1)
