@@ -17,7 +17,7 @@ from cyclopts import App, Parameter
 
 from fedjob_agent._dialog.exits import reporting
 from fedjob_agent._dialog.options import AgentOptions, DraftOptions, FolderOptions
-from fedjob_agent._dialog.terminal import require_consent, say
+from fedjob_agent._dialog.terminal import require_consent, say, standard_output
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import printable
 
@@ -196,7 +196,8 @@ def predict(
     with reporting("INFO"), in_utf8(file, encoding) as readable:
         rows, notes = predictions(where.open(), job, readable, is_alone=alone)
     sys.stderr.writelines(f"note: {printable(note)}\n" for note in notes)
-    write_csv(rows, sys.stdout)
+    with standard_output() as output:
+        write_csv(rows, output)
 
 
 def export(
@@ -256,7 +257,8 @@ def compare(
             say(*as_lines(comparison))
         else:
             text = as_html(comparison) if output == "html" else comparison.model_dump_json(by_alias=True, indent=2)
-            sys.stdout.write(f"{text}\n")
+            with standard_output() as stream:
+                stream.write(f"{text}\n")
 
 
 def rotate(*, force: Annotated[bool, _NOT_FROM_ENV] = False, where: FolderOptions = FolderOptions()) -> None:

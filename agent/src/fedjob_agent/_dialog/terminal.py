@@ -2,16 +2,25 @@
 
 import os
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import TextIO
 
 from fedjob_client.errors import SettingsError
 from fedjob_protocol.wire import printable
 
 
 def say(*lines: str) -> None:
-    """Print lines at once, also into a pipe. Exit if its reader has gone, as ``head`` does."""
+    """Print lines at once, also into a pipe."""
+    with standard_output() as output:
+        output.write("".join(f"{printable(line)}\n" for line in lines))
+
+
+@contextmanager
+def standard_output() -> Iterator[TextIO]:
+    """Provide standard output, and flush it. Exit if its reader has gone, as ``head`` does."""
     try:
-        sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+        yield sys.stdout
         sys.stdout.flush()
     except BrokenPipeError:
         with open(os.devnull, "wb") as nowhere:  # noqa: PTH123 - a device
