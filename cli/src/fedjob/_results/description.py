@@ -184,6 +184,8 @@ def _slow_remedy(job: FederatedJob, target: str, now: datetime) -> str:
     deadline = current.deadline if current else None
     if _is_on_cluster(job) and deadline and now - deadline > UNSEEN_AFTER:
         return "No operator has reacted to the deadline. Find out why: `fedjob doctor`."
+    if all(group.external for group in job.spec.client_groups):  # their logs are not here
+        return "Ask the sites that the round waits for to read their client's log."
     index = f" --index {waiting[1]}" if waiting else ""
     return f"See what the client does: `fedjob logs {target} --role client{index}`."
 

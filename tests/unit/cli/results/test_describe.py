@@ -97,3 +97,13 @@ def test_a_complete_job_points_to_its_best_model(best):
 def test_it_says_whether_the_updates_are_rounded(update_type, line):
     job = a_job().having(training={"updateType": update_type}).accepted().build()
     assert dict(facts(job, description(job, "j", at(0))))["updates"] == line
+
+
+@pytest.mark.parametrize(
+    ("group", "step"), [({"replicas": 3}, "fedjob logs j"), ({"external": {"minClients": 3}}, "Ask the sites")]
+)
+def test_a_slow_round_points_to_logs_that_exist(group, step):
+    job = a_job().having(clientGroups=[{"name": "all", **group}]).in_round(1, 0, 1, 2).build()
+    current = job.status.current_round.model_copy(update={"started_at": EPOCH})
+    status = job.status.model_copy(update={"current_round": current, "observed_generation": 1})
+    assert step in description(job.model_copy(update={"status": status}), "j", at(300)).remedy
