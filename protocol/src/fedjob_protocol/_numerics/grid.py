@@ -5,7 +5,7 @@ value is sent as its *level*, the number of units. Values beyond the end are *cu
 
 A grid ends at a multiple of sqrt(sum of x^4 / sum of x^2). For normal values, that root is 1.73 standard deviations. If
 a few rows of an embedding or one large site have most of the change, it follows those. The values from which an end was
-computed lose at most 1/48 of their sum of squares to it.
+computed lose at most 1/19 of their sum of squares to it.
 
 The grids of a job are *shared* if the aggregator only adds updates up. Each client then multiplies its update by its
 weight, and rounds to the units in the checkpoint, so the levels of all clients can be added under masks. It also sends
@@ -26,8 +26,11 @@ GRID_KEY: Final = "fedjob.grid"
 """The key of the grids in a checkpoint's metadata."""
 FINEST_UNIT: Final = 2.0**-30
 """Units are multiples of this, as the values in the sums are. So adding levels loses nothing."""
-HEADROOM: Final[Mapping[int, float]] = {2: math.sqrt(3), 4: 3.5, 8: 16.0}
-"""The end of a grid as a multiple of the root, by bits. More levels leave more room for updates that grow."""
+HEADROOM: Final[Mapping[int, float]] = {2: 1.1, 4: 3.5, 8: 16.0}
+"""The end of a grid as a multiple of the root, by bits. More levels leave more room for updates that grow. With three
+levels, cutting costs less than the noise of a wider grid: 1.73 tripled a language model's excess loss."""
+LEAST_OWN_HEADROOM: Final = math.sqrt(3)
+"""For grids that are not shared, since no `Spread.gain` makes up for what they cut."""
 MIN_ELEMENTS: Final = 512
 MAX_WHOLE_VECTOR: Final = 16_384
 """Vectors up to this length are not rounded. They are few bytes, and may be statistics under any name."""
@@ -61,9 +64,10 @@ def top_level(bits: int) -> int:
     return (1 << (bits - 1)) - 1
 
 
-def end_for(squares: float, fourths: float, bits: int) -> float:
+def end_for(squares: float, fourths: float, bits: int, *, is_shared: bool = True) -> float:
     """Return the end of the grid for values with these means or sums of powers; 0 if all are zero."""
-    return HEADROOM[bits] * math.sqrt(fourths / squares) if squares else 0.0
+    headroom = HEADROOM[bits] if is_shared else max(HEADROOM[bits], LEAST_OWN_HEADROOM)
+    return headroom * math.sqrt(fourths / squares) if squares else 0.0
 
 
 def unit_for(end: float, bits: int) -> float:

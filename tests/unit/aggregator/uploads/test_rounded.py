@@ -66,11 +66,14 @@ async def test_from_round_2_on_all_clients_have_one_grid_and_their_weighted_mean
         for number, num_grids in ((1, 3), (2, 1)):
             record, uploads, mean = await run_round(api, number, [*map(change, range(3))], updateType=kind)
             assert len({arrays_of_file(upload)[UNITS].tobytes() for upload in uploads}) == num_grids
+            spreads = sum(arrays_of_file(upload)[SPREADS] for upload in uploads)
+            gains = {name: 1 + overlap / kept for name, (_, _, kept, overlap) in zip("ad", spreads, strict=True)}
             for name in SHAPES:
                 sent = [arrays_of(upload, DType.F32)[name] for upload in uploads]
                 expected = sum(weight * array for weight, array in zip(EXAMPLES, sent, strict=True)) / sum(EXAMPLES)
-                np.testing.assert_allclose(mean[name], expected, rtol=0.005, atol=1e-8)
-            assert record["cut"]["share"] < 0.002
+                gain = gains.get(name, 1)
+                np.testing.assert_allclose(mean[name], gain * expected, rtol=1e-5, atol=1e-8)
+            assert record["cut"]["share"] < 0.02
 
 
 def arrays_of_file(update):

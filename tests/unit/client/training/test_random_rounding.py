@@ -62,7 +62,7 @@ def test_zeros_stay_zeros(bits):
 def test_a_grid_from_the_same_values_cuts_little(bits, size, shape):
     rows = np.arange(1, len(NORMAL) + 1, dtype=np.float32)[:, None]
     values = size * NORMAL * {"normal": 1, "rare rows": rows % 200 == 0, "heavy tails": 1 / rows}[shape]
-    assert spread_of(sent(values, bits)).cut_share <= 1 / 48
+    assert spread_of(sent(values, bits)).cut_share <= (1 / 19 if bits == 2 else 1 / 196)
 
 
 @BITS
@@ -71,6 +71,12 @@ def test_the_spread_tells_what_was_cut_off_the_weighted_values(bits):
     kept = np.clip(weighted, -top_level(bits) / 64, top_level(bits) / 64)
     expected = [np.mean(each) for each in (weighted**2, weighted**4, kept**2, kept * (weighted - kept))]
     assert spread_of(sent(NORMAL, bits, unit=1 / 64, weight=3)) == pytest.approx(expected, rel=1e-4)
+
+
+def test_a_grid_that_is_not_shared_hardly_shortens_an_update():
+    update = encode_update({"w": NORMAL}, 1, TrainingReport())
+    update = on_grids(update, {"w": NORMAL}, Grids(bits=2, is_shared=False, units={"w": 0.0}), weight=1, seed=0)
+    assert (arrays_of(update, DType.F32)["w"] * NORMAL).mean() == pytest.approx(1, abs=0.01)
 
 
 def test_the_bytes_depend_on_the_seed_and_on_a_secret():
@@ -136,7 +142,7 @@ def test_the_grid_follows_the_largest_site_and_a_tensor_at_rest_gets_the_common_
     small, large = (spread_of(sent(NORMAL, weight=weight)) for weight in (1, 30))
     totals = {"w": Spread(*np.add(np.multiply(small, 9), large)), "frozen": Spread(0, 0, 0, 0)}
     grids = Grids(bits=2, is_shared=True, units=dict.fromkeys(totals, 0.0))
-    assert grids.following(totals, 10).units == pytest.approx({"w": 90, "frozen": 90}, rel=0.02)
+    assert grids.following(totals, 10).units == pytest.approx({"w": 57, "frozen": 57}, rel=0.02)
     assert grids.following(dict.fromkeys(totals, Spread(0, 0, 0, 0)), 10) == grids
 
 

@@ -97,7 +97,7 @@ def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: 
     tensors = []
     for spec, shared_unit in rounding.rounded.items():
         key = hmac.digest(secret, f"fedjob/rounding/{seed}/{spec.name}".encode(), "sha256")
-        tensors.append(_rounded(partial(pieces, places[spec.name]), spec.name, grids.bits, shared_unit, weight, key))
+        tensors.append(_rounded(partial(pieces, places[spec.name]), spec.name, grids, shared_unit, weight, key))
     own = {
         UNITS: [np.array([tensor.unit for tensor in tensors], "<f8").view(np.uint8).data],
         SPREADS: [np.array([tensor.spread for tensor in tensors], "<f8").reshape(-1).view(np.uint8).data],
@@ -126,16 +126,17 @@ def _pieces(read: ReadData, base: Params | None, place: Placement) -> Iterator[V
 
 
 def _rounded(
-    pieces: Callable[[], Iterator[Values]], name: str, bits: int, unit: float, weight: int, key: bytes
+    pieces: Callable[[], Iterator[Values]], name: str, grids: Grids, unit: float, weight: int, key: bytes
 ) -> _Tensor:
     """Round one tensor, times a weight. With the unit 0, it gets one that fits it."""
+    bits = grids.bits
     powers = [_powers(values, weight) for values in pieces()]
     if not all(block.largest <= LARGEST for block in powers):
         raise NonFiniteError(f"train moved {name!r} too far to round it; lower the learningRate")
     squares = math.fsum(block.squares for block in powers)
     fourths = math.fsum(block.fourths for block in powers)
     largest = max(block.largest for block in powers)
-    unit = unit or unit_for(min(end_for(squares, fourths, bits), largest), bits)
+    unit = unit or unit_for(min(end_for(squares, fourths, bits, is_shared=grids.is_shared), largest), bits)
     top = top_level(bits) << FRACTION_BITS
     fraction = unit / (1 << FRACTION_BITS)
     # Another update gets other random numbers, so a server cannot learn them from one and use them on the next.

@@ -15,8 +15,8 @@ from fedjob_protocol._records.provenance import MAX_LISTED, Discrepancy
 from fedjob_protocol.aggregator_api import Notice, RoundRecord
 
 MAX_NAMED: Final = 3
-MAX_CUT: Final = 0.2
-"""Updates of a steady size lose at most a tenth of this to their grid."""
+MAX_CUT: Final = 0.4
+"""Updates of a steady size lose at most 0.05 to their grid. With two bits, this takes a growth to 3.6 times."""
 DISCREPANCIES: Final[Mapping[str, str]] = {
     Discrepancy.DATA_CHANGED: "the data of {} changed during the job, so its results may mix two versions of a file; "
     "for the results of one version, start a new job",
