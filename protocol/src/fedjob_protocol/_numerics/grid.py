@@ -28,7 +28,7 @@ FINEST_UNIT: Final = 2.0**-30
 """Units are multiples of this, as the values in the sums are. So adding levels loses nothing."""
 HEADROOM: Final[Mapping[int, float]] = {2: 1.1, 4: 3.5, 8: 16.0}
 """The end of a grid as a multiple of the root, by bits. More levels leave more room for updates that grow. With three
-levels, cutting costs less than the noise of a wider grid: 1.73 tripled a language model's excess loss."""
+levels, cutting costs less than the noise of a wider grid: 1.73 doubled a language model's excess loss."""
 LEAST_OWN_HEADROOM: Final = math.sqrt(3)
 """For grids that are not shared, since no `Spread.gain` makes up for what they cut."""
 MIN_ELEMENTS: Final = 512
