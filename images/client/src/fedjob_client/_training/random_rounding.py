@@ -37,7 +37,6 @@ from fedjob_protocol._numerics.grid import (
 from fedjob_protocol._numerics.halves import difference
 from fedjob_protocol._numerics.rounded_update import BLOCK, LEVELS, SPREADS, UNITS, ReadData, Rounding, spreads_spec
 from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, TensorSpec, xxh3_of
-from fedjob_protocol._privacy.masks import keystream
 
 FRACTION_BITS: Final = 16
 """Each value takes so many random bits."""
@@ -129,6 +128,8 @@ def _rounded(
     pieces: Callable[[], Iterator[Values]], name: str, grids: Grids, unit: float, weight: int, key: bytes
 ) -> _Tensor:
     """Round one tensor, times a weight. With the unit 0, it gets one that fits it."""
+    from fedjob_protocol._privacy.masks import keystream  # noqa: PLC0415 - the survey of tables needs no cipher
+
     bits = grids.bits
     powers = [_powers(values, weight) for values in pieces()]
     if not all(block.largest <= LARGEST for block in powers):
