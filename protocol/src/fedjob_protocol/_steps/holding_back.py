@@ -31,7 +31,7 @@ def _from_blocks(block_at: Callable[[str, int], Array], name: str, begin: int, c
     """Return any range of a tensor whose values are computed in whole blocks."""
     first = begin - begin % BLOCK
     parts = [block_at(name, at) for at in range(first, begin + count, BLOCK)]
-    values: Array = parts[0] if len(parts) == 1 else np.concatenate(parts)
+    values = parts[0] if len(parts) == 1 else cast("Array", np.concatenate(parts))
     return values[begin - first : begin - first + count]
 
 

@@ -9,7 +9,7 @@ element 5 of ``a`` on end with element 2 of ``b``. So thousands of small arrays 
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import numpy as np
 from typing_extensions import override
@@ -89,8 +89,7 @@ class Tensors(Mapping[str, Floats]):
             position = cut
         if not parts:
             return np.zeros(0, self.specs[name].dtype.numpy)
-        values: Array = parts[0] if len(parts) == 1 else np.concatenate(parts)
-        return values
+        return parts[0] if len(parts) == 1 else cast("Array", np.concatenate(parts))
 
     def flat(self, begin: int, count: int) -> Floats:
         """Return some elements, counted over all arrays."""
