@@ -13,7 +13,7 @@ STEPS = {
         "claim": (BEFORE_AND_AFTER, 1),
         "receive": (BEFORE_AND_AFTER, 10),
         "fold": (BEFORE_AND_AFTER, 9),
-        "checkpoint write": (("half",), 20),
+        "checkpoint write": (("half",), 17),
         "fsync": (BEFORE_AND_AFTER, 28),
         "rename": (BEFORE_AND_AFTER, 12),
         "remove": (("before",), 3),
@@ -29,11 +29,11 @@ STEPS = {
     LARGE_UPDATES.name: {
         "piece": (("before",), 12),
         "fold": (BEFORE_AND_AFTER, 4),
-        "checkpoint write": (("half",), 18),
+        "checkpoint write": (("half",), 14),
         "fsync": (BEFORE_AND_AFTER, 17),
     },
     SERVER_ADAM.name: {
-        "checkpoint write": (("half",), 26),
+        "checkpoint write": (("half",), 20),
         "fsync": (BEFORE_AND_AFTER, 28),
         "rename": (BEFORE_AND_AFTER, 12),
         "remove": (("before",), 4),
