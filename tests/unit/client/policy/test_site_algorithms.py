@@ -85,6 +85,7 @@ def test_check_imports_only_an_allowed_algorithm_and_shows_its_channels(tmp_path
         return capsys.readouterr().out
 
     file = an_algorithm_project(tmp_path)
+    monkeypatch.chdir(tmp_path)  # the check copies the working folder
     monkeypatch.syspath_prepend(tmp_path)
     assert "refused: algorithms: 'tally:Tally' is not allowed" in check()
     assert "tally" not in sys.modules

@@ -30,7 +30,9 @@ def offer(tmp_path):
 
 
 @pytest.fixture
-def check(tmp_path, capsys):
+def check(tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # the check copies the working folder
+
     def run(data="name: patients", spec="", group=""):
         text = f"spec: {{model: {{name: logistic}}, data: {{{data}}}, clientGroups: [{{name: g, {group}}}], {spec}}}"
         (tmp_path / "job.yaml").write_text(text, encoding="utf-8")
