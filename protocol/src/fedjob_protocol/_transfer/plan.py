@@ -53,7 +53,7 @@ def size_of(spans: Spans) -> int:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pace:
-    """What a transfer has learnt about its link."""
+    """The range size, parallelism and timeout of a transfer, adapted to its link."""
 
     range_bytes: int
     most_bytes: int

@@ -104,7 +104,8 @@ class ModelCache:
             return []
         models_url = source.model_url.rpartition("/")[0]
         steps: list[DownloadedStep] = []
-        number, digest = source.round, source.digest
+        number = source.round
+        digest = source.digest
         while number > model.round:
             url = f"{models_url}/{number}/step"
             step = self._steps.get(digest) or read_step(await self._file(source, url, deadline), number)
@@ -112,7 +113,8 @@ class ModelCache:
                 raise ValueError(f"that of round {number} is of another model")
             self._steps[digest] = step
             steps.insert(0, step)
-            number, digest = step.header.base_round, step.header.base
+            number = step.header.base_round
+            digest = step.header.base
         self._steps.clear()
         return steps if digest == model.digest else []
 
