@@ -32,7 +32,7 @@ _SOURCE: Final = "fedjob-source"
 _DOWNLOAD: Final = "fedjob-download"
 PACKAGES: Final = "fedjob-packages"
 """Like the three above, the name of a volume, which is mounted under that name."""
-_SIZES: Final = {_FILES: "1Gi", _DOWNLOAD: "2Gi", PACKAGES: "100Gi"}
+_SIZES: Final = {_FILES: "4Gi", _DOWNLOAD: "2Gi", PACKAGES: "100Gi"}
 """The last has room for the largest bundle, its wheels, and their installed files. A limit reserves nothing."""
 SCRATCH: Final = f"/{PACKAGES}/scratch"
 MADE: Final = f"/{PACKAGES}/bundle"

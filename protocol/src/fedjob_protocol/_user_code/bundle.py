@@ -18,7 +18,10 @@ from typing import IO, Final
 
 PACKAGES_FOLDER: Final = ".fedjob-packages"
 MAX_FILES: Final = 21_000
-MAX_CODE_BYTES: Final = 256 << 20
+MAX_CODE_BYTES: Final = 1 << 30
+"""Research repositories often have hundreds of megabytes of results beside their code."""
+MAX_UNPACKED_BYTES: Final = 256 << 20
+"""Most code that is read into memory."""
 MAX_SITE_CODE_BYTES: Final = 32 << 20
 """Most code in a bundle for sites, without its packages. Their people have to read it."""
 MAX_BUNDLE_BYTES: Final = 20 << 30
@@ -65,13 +68,13 @@ def read_bundle(source: IO[bytes]) -> Iterator[tuple[str, int, IO[bytes]]]:
     Raises:
         ValueError: If the bundle is damaged or too large, or has a link or a path that leaves its folder.
     """
-    for name, entry, content in _members(source):
+    for name, entry, content in _members(source, MAX_CODE_BYTES):
         yield name, entry.size, content
 
 
-def _members(source: IO[bytes]) -> Iterator[tuple[str, tarfile.TarInfo, IO[bytes]]]:
+def _members(source: IO[bytes], code_bytes: int) -> Iterator[tuple[str, tarfile.TarInfo, IO[bytes]]]:
     sizes = {"code": 0, "packages": 0}
-    limits = {"code": MAX_CODE_BYTES, "packages": MAX_BUNDLE_BYTES - MAX_CODE_BYTES}
+    limits = {"code": code_bytes, "packages": MAX_BUNDLE_BYTES - MAX_CODE_BYTES}
     with _whole(), tarfile.open(fileobj=source, mode="r:gz") as tar:
         for count, entry in enumerate((entry for entry in tar if not entry.isdir()), start=1):
             name = entry.name.removeprefix("./")
@@ -96,7 +99,7 @@ def extract_bundle(path: Path, digest: str, *, code: Path, packages: Path | None
     """
     _check_digest(bundle_digest(path), digest)
     with _whole(), path.open("rb") as source:
-        for name, entry, content in _members(source):
+        for name, entry, content in _members(source, MAX_CODE_BYTES):
             folder = packages if is_package_file(name) else code
             if folder is None:
                 continue
@@ -124,7 +127,7 @@ def unpacked(bundle: bytes, digest: str) -> dict[str, bytes]:
     """Return the members of a bundle in memory; raise `ValueError` as `extract_bundle` does."""
     _check_digest(digest_of(bundle), digest)
     with _whole():
-        return {name: content.read() for name, _, content in read_bundle(io.BytesIO(bundle))}
+        return {name: content.read() for name, _, content in _members(io.BytesIO(bundle), MAX_UNPACKED_BYTES)}
 
 
 def _check_digest(found: str, digest: str) -> None:

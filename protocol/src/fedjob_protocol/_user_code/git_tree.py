@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import IO, Final
 
 from fedjob_protocol._codes.reasons import Reason
+from fedjob_protocol._user_code.bundle import MAX_CODE_BYTES
 from fedjob_protocol._user_code.errors import CodeError
 
-MAX_CODE_BYTES: Final = 256 << 20
 MAX_CODE_FILES: Final = 20_000
 """Folders and links count too."""
 _MAX_DEPTH: Final = 64

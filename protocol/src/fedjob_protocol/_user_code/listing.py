@@ -19,7 +19,7 @@ from fedjob_protocol._user_code.old_runs import WORK_PREFIX, old_outputs
 COPIES_FOLDER: Final = "client-files"
 """The subfolder of a run, or of a site's job, that holds the copies."""
 MAX_FILES: Final = 20_000
-MAX_BYTES: Final = 300_000_000
+MAX_BYTES: Final = 1_100_000_000
 """Both leave room for the largest commit that `git_tree` accepts."""
 MAX_DATA_FILES: Final = 1_000
 MAX_DATA_BYTES: Final = 100_000_000
