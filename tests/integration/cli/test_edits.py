@@ -84,6 +84,19 @@ def test_replaying_the_recorded_edits_gives_the_same_models(tmp_path, more):
 
 
 @pytest.mark.slow
+def test_edited_local_steps_reach_the_clients_from_the_next_round(tmp_path):
+    spec = {"rounds": 2, "training": {"localSteps": 2}, "model": {"name": "logistic"}}
+    spec |= {"data": {"name": "synthetic-logistic"}, "clientGroups": [{"name": "clients", "replicas": 1}]}
+    unchanged = run(tmp_path, spec, "unchanged")
+    edited = run(tmp_path, spec | {"rounds": 1}, "edited")
+    resume(tmp_path, "edited", "spec.rounds=2", "spec.training.localSteps=5")
+    assert recorded(edited.rounds()) == [(2, "spec.training.localSteps", 5)]
+    assert edited.digests()[:2] == unchanged.digests()[:2]
+    losses = [folder.rounds()[2].contributors[0].metrics["loss"] for folder in (edited, unchanged)]
+    assert losses[0] < losses[1]
+
+
+@pytest.mark.slow
 def test_a_rate_that_the_script_ignores_commits_no_round_and_can_be_undone(tmp_path):
     spec = with_momentum(tmp_path) | {"rounds": 1, "roundPolicy": {"maxAttempts": 1}}
     folder = run(tmp_path, spec, "run")
