@@ -2562,6 +2562,27 @@ spec:
                 || oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f,
                 has(f.external) && has(f.external.federation) && (f.?data.?path.hasValue()
                 || !f.?data.?name.hasValue() && s.?data.?path.hasValue())))'
+            - fieldPath: .clientGroups
+              message: a job cannot choose a part of a site's files; remove partition,
+                maxTrainSamples and maxTestSamples
+              optionalOldSelf: true
+              reason: FieldValueForbidden
+              rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation)
+                && (!(f.?data.?name.or(s.?data.?name).orValue('''') in [''cifar10'',
+                ''digits'', ''mnist'', ''synthetic-linear'', ''synthetic-logistic''])
+                && (f.?data.?partition.hasValue() || !f.?data.?name.hasValue() &&
+                s.?data.?partition.hasValue() || f.?data.?maxTrainSamples.hasValue()
+                || !f.?data.?name.hasValue() && s.?data.?maxTrainSamples.hasValue()
+                || f.?data.?maxTestSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTestSamples.hasValue())))) || oldSelf.hasValue() &&
+                [oldSelf.value()].all(s, s.clientGroups.exists(f, has(f.external)
+                && has(f.external.federation) && (!(f.?data.?name.or(s.?data.?name).orValue('''')
+                in [''cifar10'', ''digits'', ''mnist'', ''synthetic-linear'', ''synthetic-logistic''])
+                && (f.?data.?partition.hasValue() || !f.?data.?name.hasValue() &&
+                s.?data.?partition.hasValue() || f.?data.?maxTrainSamples.hasValue()
+                || !f.?data.?name.hasValue() && s.?data.?maxTrainSamples.hasValue()
+                || f.?data.?maxTestSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTestSamples.hasValue()))))'
             - fieldPath: .evaluation.modes
               message: the script's args name /fedjob-data, which the evaluator lacks,
                 since only the sites have the data; set it to [Clients], or set spec.evaluation.data.claimName

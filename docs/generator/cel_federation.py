@@ -9,11 +9,13 @@ from typing import Final
 
 from fedjob_operator._validation.code import NEEDS_SOURCE
 from fedjob_operator._validation.federation import (
+    DIVISIBLE_DATA,
     NO_DATA_PATH,
     NO_EVALUATOR_DATA,
     NO_INITIAL_FILE,
     NO_MASKED_LAYERS,
     NO_MASKED_MEMORY,
+    NO_PART_OF_DATA,
     NO_VECTORIZED_IMAGE,
 )
 from fedjob_protocol._privacy.settings import MAX_PARTIES, MIN_PARTIES
@@ -94,6 +96,12 @@ _DATA: Final = (
         "that they offer, and claimName only in the data of groups with pods, and in spec.evaluation.data",
     ),
     _refusal(".clientGroups", _has_data_field("path"), f"data.path {NO_DATA_PATH}"),
+    _refusal(
+        ".clientGroups",
+        f"!(f.?data.?name.or(s.?data.?name).orValue('') in {[*DIVISIBLE_DATA]}) && "
+        f"({' || '.join(map(_has_data_field, ('partition', 'maxTrainSamples', 'maxTestSamples')))})",
+        NO_PART_OF_DATA,
+    ),
     _refusal(
         ".evaluation.modes",
         "s.clientGroups.size() == 1 && 'Evaluator' in s.evaluation.modes && !has(s.evaluation.data) && "

@@ -59,6 +59,7 @@ WORKING = {
         "beside": [PODS],
     },
     "the model of a job": {"model": {"name": "a", "initFrom": {"federatedJob": {"name": "earlier"}}}},
+    "a part of public data": {"data": {"name": "digits", "partition": {"scheme": "IID"}}},
     "a table": TABLE | {"evaluation": {}},
     "a project": TABLE | {"external": {"federation": "imaging", "project": "risk"}},
     "images": BUILT_IN
@@ -88,6 +89,8 @@ REFUSED = [
     ("claimName", {"data": {"name": "scans", "claimName": "scans"}}),
     ("claimName", {"group_data": {"name": "scans", "claimName": "scans"}}),
     ("data.path", {"data": {"name": "scans", "path": "/data"}}),
+    ("a part of a site's files", {"data": {"name": "scans", "partition": {"scheme": "IID"}}}),
+    ("a part of a site's files", {"group_data": {"maxTrainSamples": 10}}),
     ("spec.model.initFrom", {"model": {"name": "a", "initFrom": {"claim": {"name": "models", "path": "a"}}}}),
     ("spec.model.initFrom", {"model": {"name": "a", "initFrom": {"file": "s3://models/a"}}}),
     ("spec.data.name", BUILT_IN | {"evaluation": {}}),

@@ -2126,6 +2126,20 @@ spec:
                 set that they offer
               reason: FieldValueForbidden
               fieldPath: .clientGroups
+            - rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation) && (!(f.?data.?name.or(s.?data.?name).orValue('''')
+                in [''cifar10'', ''digits'', ''mnist'', ''synthetic-linear'', ''synthetic-logistic'']) && (f.?data.?partition.hasValue()
+                || !f.?data.?name.hasValue() && s.?data.?partition.hasValue() || f.?data.?maxTrainSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTrainSamples.hasValue() || f.?data.?maxTestSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTestSamples.hasValue())))) || oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f,
+                has(f.external) && has(f.external.federation) && (!(f.?data.?name.or(s.?data.?name).orValue('''') in [''cifar10'',
+                ''digits'', ''mnist'', ''synthetic-linear'', ''synthetic-logistic'']) && (f.?data.?partition.hasValue() ||
+                !f.?data.?name.hasValue() && s.?data.?partition.hasValue() || f.?data.?maxTrainSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTrainSamples.hasValue() || f.?data.?maxTestSamples.hasValue() || !f.?data.?name.hasValue()
+                && s.?data.?maxTestSamples.hasValue()))))'
+              optionalOldSelf: true
+              message: a job cannot choose a part of a site's files; remove partition, maxTrainSamples and maxTestSamples
+              reason: FieldValueForbidden
+              fieldPath: .clientGroups
             - rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation)) && (s.clientGroups.size()
                 == 1 && ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data) && !has(s.evaluation.template) && has(s.clientGroups[0].args)
                 && s.clientGroups[0].args.exists(a, a.contains(''/fedjob-data'')))) || oldSelf.hasValue() && [oldSelf.value()].all(s,

@@ -28,6 +28,7 @@ from fedjob_operator._api.types import EvaluationMode
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._messages.group_data import effective_data
 from fedjob_protocol._privacy.settings import MIN_PARTIES
+from fedjob_protocol._registry.builtin import DATA_SETS, DATA_SETS_WITH_PATH
 from fedjob_protocol.config import CLAIM_FOLDER
 
 ONLY_AT_SITES: Final = "is not allowed for external groups, except those of a federation without a project"
@@ -43,6 +44,11 @@ NO_INITIAL_FILE: Final = (
 NO_DATA_PATH: Final = (
     "is not for a federation, whose sites choose their own files; set only data.name, to the data set that they offer"
 )
+NO_PART_OF_DATA: Final = (
+    "a job cannot choose a part of a site's files; remove partition, maxTrainSamples and maxTestSamples"
+)
+DIVISIBLE_DATA: Final = tuple(name for name in DATA_SETS if name not in DATA_SETS_WITH_PATH)
+"""The data sets that are public or generated, and so none of a site's own files."""
 NO_EVALUATOR_DATA: Final = (
     f"the script's args name {CLAIM_FOLDER}, which the evaluator lacks, since only the sites have the data; "
     "set it to [Clients], or set spec.evaluation.data.claimName"
@@ -110,8 +116,12 @@ def _cluster_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
         yield Problem("spec.model.initFrom", NO_INITIAL_FILE)
     group = federation_group(spec)
     assert group is not None
-    if effective_data(spec.data, group.data).path is not None:
-        yield Problem(f"spec.clientGroups[{spec.client_groups.index(group)}].data.path", NO_DATA_PATH)
+    data = effective_data(spec.data, group.data)
+    data_path = f"spec.clientGroups[{spec.client_groups.index(group)}].data"
+    if data.path is not None:
+        yield Problem(f"{data_path}.path", NO_DATA_PATH)
+    if (data.partition or data.max_train_samples or data.max_test_samples) and data.name not in DIVISIBLE_DATA:
+        yield Problem(data_path, NO_PART_OF_DATA)
     if _evaluator_lacks_data(spec, group):
         yield Problem("spec.evaluation.modes", NO_EVALUATOR_DATA)
     if is_secure(spec) and spec.model.exclude:
