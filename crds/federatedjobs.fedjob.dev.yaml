@@ -771,8 +771,14 @@ spec:
                         maxLength: 1024
                       x-kubernetes-list-type: atomic
                     torchrunProcesses:
-                      description: 'Run the script in `trainer` under torchrun, with this many processes for each client.
-                        Default: plain Python runs the script.'
+                      description: 'Run the script in `trainer` under torchrun, with this many processes in each pod. Default:
+                        plain Python runs the script; with several nodes, one process for each GPU.'
+                      type: integer
+                      minimum: 1
+                      maximum: 64
+                    nodes:
+                      description: Pods of each client, with `gpus` each, across which torchrun runs the script in `trainer`.
+                        Default 1.
                       type: integer
                       minimum: 1
                       maximum: 64
@@ -4825,7 +4831,10 @@ spec:
             == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
             e.group == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?torchrunProcesses)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 &&
-            !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless)
+            !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless)
             == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
             e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
             g.name), g.?stateless)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
@@ -4902,18 +4911,22 @@ spec:
             == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses)) ?
             ''torchrunProcesses of a group cannot be changed once round 1 is committed, or privacy depends on it; create a
             new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g,
-            g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?stateless)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?stateless)) ? ''stateless
-            of a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
-            || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g, g.?device) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?device)) ? ''device of a group cannot be changed unless the job is suspended, is finished,
-            or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
+            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes)) ? ''nodes of a group cannot be changed once round
+            1 is committed, or privacy depends on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless)
+            == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
+            g.name), g.?stateless)) ? ''stateless of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
             && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?device)) ? ''device of a group cannot be changed unless the
+            job is suspended, is finished, or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
             g.?gpus) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?gpus)) ? ''gpus of a group cannot be changed unless the job
             is suspended, is finished, or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)

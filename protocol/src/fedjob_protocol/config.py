@@ -70,6 +70,7 @@ without other threads can be forked."""
 ScriptArguments = Annotated[tuple[Annotated[str, Strict(), Field(max_length=1024)], ...], Field(max_length=256)]
 """The command line of a script, without its name."""
 TorchrunProcesses = Annotated[int, Whole(1, 64)]
+NodeCount = Annotated[int, Whole(1, 64)]
 
 _ClaimName = Annotated[str, Strict(), Field(min_length=1, max_length=253, pattern=DNS_1123_SUBDOMAIN)]
 _TRAINER_PATTERN: Final = rf"^[A-Za-z_][\w.]*:[A-Za-z_][\w.]*$|{SCRIPT_PATTERN}"
@@ -219,6 +220,8 @@ class ClientConfig(Message):
     """The number of times that the job has started over. The states of earlier starts do not count."""
     torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
     """For a script: the number of processes that ``torchrun`` starts; absent: plain Python runs it."""
+    nodes: NodeCount | None = Field(default=None, exclude_if=is_absent)
+    """For a script: the number of the client's nodes, each with `torchrun_processes`; absent for one."""
     clients: int | None = Field(default=None, ge=1, le=1_000_000, exclude_if=is_absent)
     """For own code: the number of client indices at the job's start. A member gets none: it trains on all its data."""
     startup_seconds: int | None = Field(default=None, ge=1, exclude_if=is_absent)

@@ -31,7 +31,7 @@ from fedjob_operator._api.spec import (
 from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import ClientPods, EvaluationMode, NumRounds, count_of
 from fedjob_operator._api.workload import strategy_rules_of
-from fedjob_protocol._policy.script_commands import ScriptCommand
+from fedjob_protocol._policy.script_commands import ScriptCommand, processes_per_node, several_nodes
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
 from fedjob_protocol._registry.algorithm_traits import traits_of
@@ -276,7 +276,13 @@ def script_of(group: ClientGroup) -> ScriptCommand | None:
     """Return the command of a group whose trainer is a script."""
     if group.trainer is None or not is_script(group.trainer):
         return None
-    return ScriptCommand(group.trainer, group.args or (), group.torchrun_processes)
+    nodes = several_nodes(group.nodes)
+    return ScriptCommand(group.trainer, group.args or (), processes_of(group), nodes)
+
+
+def processes_of(group: ClientGroup) -> int | None:
+    """Return the processes that torchrun starts in each pod of a group; ``None`` if plain Python runs its trainer."""
+    return processes_per_node(group.torchrun_processes, nodes=group.nodes, gpus=group.gpus)
 
 
 def scripts_of(spec: FederatedJobSpec) -> dict[int, ScriptCommand]:

@@ -50,7 +50,15 @@ from fedjob_protocol._registry.training_defaults import training_defaults
 from fedjob_protocol._user_code.sources import CodePath, GitSource
 from fedjob_protocol.aggregator_api import DEFAULT_MAX_MODEL_BYTES, Acknowledgement, Weighting
 from fedjob_protocol.algorithms import Traits
-from fedjob_protocol.config import DataOverride, DataSpec, Device, ModelConfig, ScriptArguments, TorchrunProcesses
+from fedjob_protocol.config import (
+    DataOverride,
+    DataSpec,
+    Device,
+    ModelConfig,
+    NodeCount,
+    ScriptArguments,
+    TorchrunProcesses,
+)
 from fedjob_protocol.training import GroupTraining, TrainingSettings
 from fedjob_protocol.wire import Amount, FreeForm, Identifier, Message, Number, Path, Whole, is_absent
 
@@ -265,8 +273,10 @@ class ClientGroup(Message):
     """Command-line arguments of the script in `trainer`, as strings. No shell reads them, and no variable in them is
     replaced. Default: none."""
     torchrun_processes: TorchrunProcesses | None = Field(default=None, exclude_if=is_absent)
-    """Run the script in `trainer` under torchrun, with this many processes for each client. Default: plain Python runs
-    the script."""
+    """Run the script in `trainer` under torchrun, with this many processes in each pod. Default: plain Python runs the
+    script; with several nodes, one process for each GPU."""
+    nodes: NodeCount | None = Field(default=None, exclude_if=is_absent)
+    """Pods of each client, with `gpus` each, across which torchrun runs the script in `trainer`. Default 1."""
     training: GroupTraining | None = Field(default=None, exclude_if=is_absent)
     """The amount of training of this group's clients in one round, so that faster clients need not wait for slower
     ones. Default: as in `spec.training`."""

@@ -12,6 +12,7 @@ from fedjob_operator._api.resolve import (
     first_clients,
     is_secure,
     is_surveyed,
+    processes_of,
     project_of,
     runs_own_code,
     strategy_settings,
@@ -35,11 +36,11 @@ from fedjob_operator._core.state.clients import (
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._core.steps.tasks import training_config
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._policy.script_commands import several_nodes
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
 from fedjob_protocol._records.local_baseline import BaselineConfig
-from fedjob_protocol._registry.references import is_script
+from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, is_script, module_of
 from fedjob_protocol._tables.summary import TABLE
-from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
 from fedjob_protocol.config import (
     NEW_LEDGER_VARIABLE,
     ClientConfig,
@@ -116,7 +117,8 @@ def client_config(
         args=group.args or (),
         first_args=layout_entry(job, index).first_args,
         restart=job.restart.number or None,
-        torchrun_processes=group.torchrun_processes,
+        torchrun_processes=processes_of(group),
+        nodes=None if is_evaluator else several_nodes(group.nodes),
         clients=first_clients(job.status.layout) if group.trainer and not is_member else None,
         startup_seconds=spec.startup_deadline_seconds if starts_script else None,
         has_origin=is_script(group.trainer) and spec.model.init_from is not None,

@@ -112,6 +112,8 @@ READY_PATH: Final = "/ready"
 
 AGGREGATOR_PORT: Final = 9000
 CLIENT_PORT: Final = 8000
+NODE_PORT: Final = 8471
+"""The port of a client's first node for its further nodes and ranks."""
 MEMBER_PORT: Final = 5000
 """Default port of a member; ``docker run -p 5001:5000`` publishes it."""
 SERVER_URL: Final = "http://127.0.0.1:5000"

@@ -12,7 +12,10 @@ from typing import Final, NamedTuple
 from fedjob_protocol._registry.references import SCRIPT_PATTERN, is_script
 from fedjob_protocol.config import ClientConfig
 
-_TORCHRUN: Final = re.compile(r"\s*torchrun\s+--nproc[-_]per[-_]node(?:=|\s+)([1-9][0-9]?)\s")
+_TORCHRUN: Final = re.compile(
+    r"\s*torchrun\s+(?:--nnodes(?:=|\s+)(?P<nodes>[1-9][0-9]?)\s+)?"
+    r"--nproc[-_]per[-_]node(?:=|\s+)(?P<processes>[1-9][0-9]?)\s"
+)
 
 
 class ScriptCommand(NamedTuple):
@@ -21,12 +24,24 @@ class ScriptCommand(NamedTuple):
     script: str
     args: tuple[str, ...] = ()
     torchrun_processes: int | None = None
+    nodes: int | None = None
 
     @property
     def text(self) -> str:
         """The command in its one spelling: two commands are equal if their texts are."""
-        launcher = ["torchrun", "--nproc-per-node", str(self.torchrun_processes)] if self.torchrun_processes else []
-        return shlex.join([*launcher, self.script, *self.args])
+        nodes = ["--nnodes", str(self.nodes)] if self.nodes else []
+        launcher = ["torchrun", *nodes, "--nproc-per-node", str(self.torchrun_processes)]
+        return shlex.join([*(launcher if self.torchrun_processes else ()), self.script, *self.args])
+
+
+def several_nodes(nodes: int | None) -> int | None:
+    """Return a group's ``nodes`` in its one spelling, in which a single node is absent."""
+    return None if nodes == 1 else nodes
+
+
+def processes_per_node(stated: int | None, *, nodes: int | None, gpus: int) -> int | None:
+    """Return a group's ``torchrunProcesses``. Several nodes always need torchrun, and get a process for each GPU."""
+    return stated or (max(gpus, 1) if several_nodes(nodes) else None)
 
 
 def parse_command(text: str) -> ScriptCommand:
@@ -39,14 +54,18 @@ def parse_command(text: str) -> ScriptCommand:
     if not words or not words[0].endswith(".py"):
         forms = "`train.py ARGUMENTS`, or `torchrun --nproc-per-node N train.py ARGUMENTS`"
         raise ValueError(f"{text!r} does not begin with a Python file; write {forms}")
-    return ScriptCommand(words[0], tuple(words[1:]), int(launcher[1]) if launcher else None)
+    command = ScriptCommand(words[0], tuple(words[1:]))
+    if launcher is None:
+        return command
+    nodes = several_nodes(int(launcher["nodes"] or 1))
+    return command._replace(torchrun_processes=int(launcher["processes"]), nodes=nodes)
 
 
 def trainer_entry(config: ClientConfig) -> str | None:
     """Return a job's own trainer as a site's policy has to list it: ``module:Class``, or a script's command."""
     if config.trainer is None or not is_script(config.trainer):
         return config.trainer
-    return ScriptCommand(config.trainer, config.args, config.torchrun_processes).text
+    return ScriptCommand(config.trainer, config.args, config.torchrun_processes, config.nodes).text
 
 
 def listed_entry(written: str) -> str:

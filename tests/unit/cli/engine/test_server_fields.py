@@ -46,6 +46,7 @@ HONOURED = {
     f"{GROUP}.trainer": "own:Net",
     f"{GROUP}.args": "[--fast]",
     f"{GROUP}.torchrunProcesses": "2",
+    f"{GROUP}.nodes": "2",
     f"{GROUP}.training": "{localSteps: 7, batchSize: 7}",
     f"{GROUP}.device": "CPU",
     f"{GROUP}.backoffLimit": "7",
@@ -144,7 +145,7 @@ def test_every_field_of_the_spec_is_tried():
 def test_a_session_has_the_value_of_the_manifest(tmp_path, field):
     needed = {"privacy.secureAggregation": "{}"} if field == "privacy.columns" else {}
     needed |= {"strategy.weighting": "Uniform"} if field.startswith("privacy.") else {}
-    if field.endswith((".args", ".torchrunProcesses")):
+    if field.endswith((".args", ".torchrunProcesses", ".nodes")):
         needed = {f"{GROUP}.trainer": "train.py"}
     given = options(tmp_path, needed | {field: HONOURED[field]})
     assert value_of(first_session(given), field) == value_of(load_manifest(given.file, given.overrides), field)

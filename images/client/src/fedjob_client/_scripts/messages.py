@@ -9,6 +9,7 @@ import base64
 import pickle
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from fedjob_client._remote.shared_memory import Bytes
@@ -42,6 +43,10 @@ class Launch:
     """True with differential privacy, under which no values that may come from the data are compared."""
     rank: int = 0
     ranks: int | None = None
+    """The number of processes on all nodes; ``None`` without torchrun."""
+    nodes: int = 1
+    tensor_folder: Path | None = None
+    """The folder on this node's volume for the large tensors of ``keep``."""
     step_pipe: int | None = None
     """This field and the following ones are inherited descriptors."""
     shared_memory: int | None = None
@@ -74,6 +79,8 @@ class ModelFacts:
     tensors: int = 0
     data_bytes: int = 0
     """The size of the job's model in a checkpoint."""
+    is_sharded: bool = False
+    """True if the ranks hold the job's tensors in parts. No process may then hold them all."""
 
     @property
     def keeps_initial(self) -> bool:
