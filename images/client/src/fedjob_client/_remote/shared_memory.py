@@ -144,6 +144,16 @@ def is_shared(array: AnyArray) -> bool:
     return file is not None and file.slot_of(array) is not None
 
 
+def release(array: AnyArray) -> None:
+    """Take the pages of an array in a slot out of this process's memory. Its values stay, in the file."""
+    file = _files.get(os.getpid())
+    slot = file.slot_of(array) if file else None
+    if slot is not None and array.size:
+        begin = _address(array) - slot.address
+        first_page = begin - begin % mmap.PAGESIZE
+        slot.mapping.madvise(mmap.MADV_DONTNEED, first_page, begin + array.nbytes - first_page)
+
+
 def reduced(array: AnyArray) -> Any:
     """Tell pickle how to rebuild an array in the other process."""
     file = _files.get(os.getpid())
