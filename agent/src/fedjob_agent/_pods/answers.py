@@ -19,6 +19,7 @@ from fedjob_client._tasks.evaluations import allows_sums
 from fedjob_client._training.encoding import (
     EncodedUpdate,
     arrays_of,
+    checksum_of,
     encode_update,
     header_of,
     schema_of,
@@ -48,7 +49,6 @@ from fedjob_protocol._numerics.tensors import (
     decode,
     header_bytes,
     header_end,
-    xxh3_of,
 )
 from fedjob_protocol._records.local_baseline import CONFUSION, ROC, Baseline
 from fedjob_protocol._records.model_signature import Meaning
@@ -85,7 +85,7 @@ def update_of(job: Loaded, outcome: Outcome, payload: memoryview, model: LoadedM
         begin = header_end(payload, len(payload))
         blocks = (payload[:begin], *(payload[at : at + BLOCK_BYTES] for at in range(begin, len(payload), BLOCK_BYTES)))
         report = _report(outcome.report).model_copy(update={"spending": None})
-        digest = xxh3_of(payload)
+        digest = checksum_of(blocks)
         update = EncodedUpdate(
             blocks=blocks, size=len(payload), digest=digest, examples=outcome.examples, report=report
         )

@@ -42,7 +42,7 @@ from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import ALONE, state_name
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
 from fedjob_client._training.algorithm import import_algorithm
-from fedjob_client._training.model_files import read_model_file
+from fedjob_client._training.model_files import LoadedModel, read_model_file
 from fedjob_client._training.personal import Folder, Personal, Store
 from fedjob_client._training.surveyed import NotSurveyedError
 from fedjob_client._training.training import announced_examples
@@ -103,7 +103,8 @@ class TrainerLoader:
         self._data_reads: set[str] = set()
         """The fields of the data's settings that the user's trainers have read."""
         self._factory = self._import_code(config)
-        self._model = None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
+        self._has_script = config.trainer is not None and is_script(config.trainer)
+        self._model = None if self._has_script else _model_of(config)
         trains_alone = config.baseline and config.traits.trains
         has_state = config.model.exclude or config.traits.keeps_memory or trains_alone
         self._declares_state = config.role is Role.TRAINER and bool(has_state)
@@ -174,7 +175,10 @@ class TrainerLoader:
             return keeper.create(partial(keeper.construct, construct))
 
         make = partial(self._make, config, context, make_for)
-        return Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
+        loaded = Loaded(config, context, make, self._model, keeper, self._provenance, meaning)
+        if self._has_script:  # only its start tells whether the model has to be kept on disk
+            loaded.model = _model_of(config)
+        return loaded
 
     def _track(self, config: ClientConfig, data: DataConfig) -> ProvenanceTracker:
         return ProvenanceTracker(config, data, self._settings)
@@ -355,6 +359,10 @@ def job_digest(config: ClientConfig) -> str:
     """Identify a member's job. The server chooses its id, and must not carry one data set's state over to another."""
     job = config.as_begun().model_dump_json(exclude=_OUTSIDE_DIGEST, exclude_defaults=True)
     return hashlib.sha256(job.encode()).hexdigest()
+
+
+def _model_of(config: ClientConfig) -> LoadedModel | None:
+    return None if config.model_file is None else read_model_file(config.model_file, config.model_digest)
 
 
 def _data_of(config: ClientConfig, *, is_member: bool) -> DataConfig:

@@ -7,7 +7,7 @@ import numpy as np
 from fedjob_client._adapter import adapted_class
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import trainer_class
-from fedjob_client._training.wrappers import inner_trainer, table_of
+from fedjob_client._training.wrappers import inner_trainer, script_of, table_of
 from fedjob_client._vectorize.group import DENSE
 from fedjob_client.builtin import BuiltinTrainer
 from fedjob_client.errors import SettingsError, UnscaledError
@@ -26,6 +26,12 @@ SCALE_ROWS: Final = 256
 def check_training(job: Loaded) -> None:
     """At a client's start: raise `SettingsError` if its trainer cannot follow `ClientConfig.training`."""
     config = job.config
+    script = script_of(job.current_trainer)
+    if script and script.ready.model.is_sharded and config.traits.has_site_code:
+        raise SettingsError(
+            f"strategy {config.site_algorithm.name} computes with whole models at the clients, but the script's model "
+            "is sharded; use a strategy that only averages updates, such as FedAvg or FedAdam"
+        )
     if config.training is None:
         return
     adapted_class(trainer_class(config)).__check_settings__(config.training)

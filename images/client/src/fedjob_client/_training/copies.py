@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from fedjob_client._adapter import Method, adapter_of
-from fedjob_client._remote.shared_memory import is_shared
+from fedjob_client._remote.shared_memory import is_on_disk, is_shared
 from fedjob_client._training.wrappers import inner_trainer, script_of
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._numerics.halves import widened
@@ -50,5 +50,5 @@ def is_unshared(arrays: Params, name: str) -> bool:
 def make_own(arrays: Params) -> None:
     """Replace the arrays that a trainer may still change with copies, one by one."""
     for name in arrays:
-        if not is_unshared(arrays, name):
+        if not is_on_disk(arrays[name]) and not is_unshared(arrays, name):  # a script changes no slot later
             arrays[name] = np.array(arrays[name])

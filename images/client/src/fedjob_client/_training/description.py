@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from fedjob_client._adapter import adapter_within
+from fedjob_client._remote.pieces import pieces
 from fedjob_client.errors import TrainerError
 from fedjob_client.trainer import Params, Trainer
 from fedjob_protocol._codes.errors import shortened
@@ -58,6 +59,7 @@ def _possible_variances(params: Params, known: frozenset[str]) -> list[str]:
         has_partner = shapes[array.shape] > 1
         if name in known or not is_vector or not has_partner:
             continue
-        if array.any() and array.min() >= 0:  # a vector of zeros is probably a bias or a mean
+        is_zero = not any(piece.any() for piece in pieces(array))  # then it is probably a bias or a mean
+        if not is_zero and all(piece.min() >= 0 for piece in pieces(array)):
             names.append(name)
     return names[:MAX_POSSIBLE_VARIANCES]

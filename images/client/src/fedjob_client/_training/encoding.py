@@ -5,7 +5,7 @@ large model is not in memory twice. A process that adds updates up before sendin
 
 Float64 tensors are exact sums, and come first in the file. All others are *weighted* by their client in the total. They
 are float32, or narrow. A model that came in 16 bits returns as *weights*, from which the base is subtracted when they
-are read (`fedjob_protocol._numerics.halves`).
+are read (`fedjob_protocol._numerics.halves`). The blocks of a sharded model are on disk, and a reader fetches them.
 """
 
 from bisect import bisect_right
@@ -17,6 +17,8 @@ from typing import TypeVar
 
 import numpy as np
 
+from fedjob_client._remote.pieces import Spool, fetched_block, fetched_blocks, zeros
+from fedjob_client._remote.shared_memory import fetched, private_room
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client.errors import NonFiniteError
 from fedjob_client.trainer import Params
@@ -86,7 +88,18 @@ def from_blocks(blocks: Iterable[memoryview], examples: int, report: TrainingRep
     """Return the update that consists of some blocks of memory."""
     blocks = tuple(blocks)
     size = sum(map(len, blocks))
-    return EncodedUpdate(blocks=blocks, size=size, digest=xxh3_of(blocks), examples=examples, report=report)
+    return EncodedUpdate(blocks=blocks, size=size, digest=checksum_of(blocks), examples=examples, report=report)
+
+
+def checksum_of(blocks: Iterable[memoryview]) -> str:
+    """Return the `EncodedUpdate.digest` of some blocks."""
+    return xxh3_of(fetched_blocks(blocks))
+
+
+def no_change(base: Params) -> Params:
+    """Return the update of a model that is all zeros."""
+    room = private_room(DType.F32.bytes * sum(array.size for array in base.values()), len(base))
+    return {name: zeros(array.shape, room) for name, array in base.items()}
 
 
 def encode_weights(arrays: Params, base: LoadedModel, examples: int, report: TrainingReport) -> EncodedUpdate:
@@ -102,16 +115,23 @@ def without_weights(update: EncodedUpdate) -> EncodedUpdate:
     if update.base is None:
         return update
     header = header_of(update)
-    read = read_range(update)
-    arrays = {}
-    for place in header.placements:
-        name = place.spec.name
-        data = b"".join(read(header.data_begin + place.begin, header.data_begin + place.end))
-        sent = np.frombuffer(data, place.spec.dtype.numpy).reshape(place.spec.shape)
-        arrays[name] = steps_of(sent, update.base[name])
-        if not np.isfinite(arrays[name]).all():
-            raise NonFiniteError(f"train moved {name!r} by more than a float32 can hold; lower the learningRate")
-    return encode_update(arrays, update.examples, update.report)
+    read = data_reader(update)
+    spool = Spool(header.schema.as_delta().total_bytes)
+    places = {place.spec.name: place for place in header.placements}
+    blocks = [memoryview(header.schema.as_delta().plain_header)]
+    for spec in header.schema.tensors:
+        base = update.base[spec.name].reshape(-1)
+        place = places[spec.name]
+        sent = (np.frombuffer(block, spec.dtype.numpy) for block in read(place.begin, place.end))
+        # The blocks of float32 are those of any update, since a norm is summed by blocks.
+        for values in (block[at : at + PIECE] for block in sent for at in range(0, block.size, PIECE)):
+            steps = steps_of(values, fetched(base[: values.size]))
+            base = base[values.size :]
+            if not np.isfinite(steps).all():
+                problem = f"train moved {spec.name!r} by more than a float32 can hold"
+                raise NonFiniteError(f"{problem}; lower the learningRate")
+            blocks.append(spool.kept(steps.copy().view(np.uint8).data))
+    return from_blocks(blocks, update.examples, update.report)
 
 
 def encoded_bytes(*parts: memoryview) -> EncodedUpdate:
@@ -163,7 +183,7 @@ def range_reader(blocks: Sequence[memoryview]) -> Read:
             start = max(begin, offset)
             if start >= end:
                 return
-            yield blocks[number][start - offset : end - offset]
+            yield fetched_block(blocks[number][start - offset : end - offset])
 
     return read
 
@@ -186,7 +206,7 @@ def weighted_values(update: EncodedUpdate) -> Iterator[tuple[int, Values]]:
     if (base := update.base) is not None:
 
         def subtract(name: str, begin: int, weights: AnyArray) -> Values:
-            return difference(weights, base[name].reshape(-1)[begin : begin + weights.size])
+            return difference(weights, fetched(base[name].reshape(-1)[begin : begin + weights.size]))
 
         return weighted_pieces(header, read_range(update), subtract)
     has_narrow_tensors = schema is not header.schema  # otherwise `wide_schema` returns its argument

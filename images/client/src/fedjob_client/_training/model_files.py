@@ -6,16 +6,18 @@ program has saved, as a start for ``model.initFrom``, may have other types.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from fedjob_client._datasets.downloads import local_copy
+from fedjob_client._remote.pieces import fetched_blocks, joined_on_disk
 from fedjob_client._training.saved_models import decode_saved
 from fedjob_client.errors import DataError
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._numerics.halves import Halves
 from fedjob_protocol._numerics.packed_arrays import decode_packed
-from fedjob_protocol._numerics.tensors import Block, DType, TensorSchema, TensorSpec, half_type, sha256_of
+from fedjob_protocol._numerics.tensors import BLOCK_BYTES, Block, Digest, DType, TensorSchema, TensorSpec, half_type
 from fedjob_protocol._tables.preparation import PREPARATION_KEY, Preparation, preparation_of
 from fedjob_protocol.aggregator_api import ROUND_KEY
 
@@ -62,16 +64,27 @@ def read_model_file(path: str, digest: str | None) -> LoadedModel:
         DataError: It cannot be read, is not a model or has another digest.
     """
     try:
-        data = Path(local_copy(path)).read_bytes()
+        file = Path(local_copy(path))
+        with file.open("rb") as stream:
+            blocks = iter(partial(stream.read, BLOCK_BYTES), b"")
+            data = joined_on_disk(blocks, file.stat().st_size) or stream.read()
     except OSError as error:
         raise DataError(f"modelFile {path}: {error.strerror or error}") from error
-    actual_digest = sha256_of(data)
+    actual_digest = digest_of(data)
     if digest is not None and actual_digest != digest:
         raise DataError(f"modelFile {path}: has the digest {actual_digest}, expected {digest}")
     try:
         return decoded(data, actual_digest, round_number=None, is_checkpoint=digest is not None)
     except Refusal as refusal:
         raise DataError(f"modelFile {path}: {refusal.detail}") from refusal
+
+
+def digest_of(data: Block) -> str:
+    """Return the SHA-256 of a file, which may be on disk."""
+    digest = Digest()
+    for block in fetched_blocks([memoryview(data)]):
+        digest.update(block)
+    return digest.digest()
 
 
 def decoded(

@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from fedjob_client._remote.shared_memory import Room, room_for
+from fedjob_client._remote.pieces import fetched_block, pieces
+from fedjob_client._remote.shared_memory import Room, fetched, room_for, store
 from fedjob_client._training.model_files import LoadedModel, checkpoint_schema
 from fedjob_protocol._codes.errors import Refusal
 from fedjob_protocol._numerics.array_types import AnyArray
@@ -13,6 +14,7 @@ from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.halves import halve
 from fedjob_protocol._numerics.rounded_step import (
     STEP_KEY,
+    StepBlock,
     StepHeader,
     StepReader,
     block_sizes,
@@ -70,12 +72,14 @@ def after_step(model: LoadedModel, step: DownloadedStep, *, needs_digest: bool) 
 
     def next_values(spec: TensorSpec) -> Iterator[AnyArray]:
         if spec.name not in grids.units:
-            yield step.tensors[spec.name]
+            yield from pieces(step.tensors[spec.name])
             return
         half = DType(halves[spec.name]) if spec.name in halves else None
         base = model.params[spec.name].reshape(-1)
         for count in block_sizes(spec):
-            yield stepped(base[:count], reader.take(count), grids.bits, half)
+            block = reader.take(count)
+            block = StepBlock(units=fetched(block.units), levels=fetched_block(block.levels))
+            yield stepped(fetched(base[:count]), block, grids.bits, half)
             base = base[count:]
 
     expected = header.digest if needs_digest or header.checksum is None else header.checksum
@@ -88,10 +92,11 @@ def after_step(model: LoadedModel, step: DownloadedStep, *, needs_digest: bool) 
         unfilled = array.reshape(-1)
         for values in next_values(place.spec):
             digest.update(values.view(np.uint8).data)
-            if values.dtype == array.dtype:
-                unfilled[: values.size] = values
-            else:
-                halve(values, unfilled[: values.size])
+            held = values
+            if values.dtype != array.dtype:
+                held = np.empty(values.size, array.dtype)
+                halve(values, held)
+            store(unfilled[: values.size], held)
             unfilled = unfilled[values.size :]
         array.flags.writeable = False
     if digest.digest() != expected:

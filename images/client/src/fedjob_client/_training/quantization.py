@@ -13,7 +13,8 @@ from typing import TypeVar
 
 import numpy as np
 
-from fedjob_client._training.encoding import EncodedUpdate, header_of, read_range
+from fedjob_client._remote.pieces import Spool, pieces
+from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol._numerics.grid import MAX_WHOLE_VECTOR
@@ -21,7 +22,7 @@ from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._numerics.quantization import BLOCK, SCALES, is_narrow, rounded, scales_spec
 from fedjob_protocol._numerics.rounded_update import LEVELS, SPREADS, UNITS
 from fedjob_protocol._numerics.tensor_description import STATISTICS
-from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec, xxh3_of
+from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.training import TrainingConfig, UpdateType
 
@@ -64,8 +65,8 @@ def _may_round(name: str, array: Array, statistics: Iterable[str]) -> bool:
     if array.size <= MAX_WHOLE_VECTOR:
         return False
     # A long vector is no variance if it has a negative value, or is all zeros like a new bias.
-    values = widened(array)
-    return bool(values.min() < 0 or not values.any())
+    has_negative = any(widened(piece).min() < 0 for piece in pieces(array))
+    return has_negative or not any(widened(piece).any() for piece in pieces(array))
 
 
 def narrowed(update: Update, base: Params, names: frozenset[str]) -> Update:
@@ -85,15 +86,19 @@ def narrowed(update: Update, base: Params, names: frozenset[str]) -> Update:
     specs = [as_sent(spec) for spec in header.schema.tensors]
     if not any(map(is_narrow, specs)):
         raise SettingsError("training.updateType: has no effect, since the strategy asks for no update of the model")
-    read = read_range(update)
-    offset = header.data_begin
-    blocks_of = {place.spec.name: list(read(offset + place.begin, offset + place.end)) for place in header.placements}
-    blocks_of[SCALES] = []  # one further tensor holds the scales of all others
-    for spec in filter(is_narrow, specs):
-        parts = [rounded(np.frombuffer(block, "<f4")) for block in blocks_of[spec.name]]
-        blocks_of[spec.name] = [values.view(np.uint8).data for values, _ in parts]
-        blocks_of[SCALES] += [scales.view(np.uint8).data for _, scales in parts]
     schema = TensorSchema.of([*specs, scales_spec(specs)])
+    read = data_reader(update)
+    places = {place.spec.name: place for place in header.placements}
+    spool = Spool(schema.total_bytes)
+    blocks_of: dict[str, list[memoryview]] = {name: [] for name in schema.specs}
+    for spec in specs:
+        for block in read(places[spec.name].begin, places[spec.name].end):
+            if not is_narrow(spec):
+                blocks_of[spec.name].append(spool.kept(block))
+                continue
+            values, scales = rounded(np.frombuffer(block, "<f4"))
+            blocks_of[spec.name].append(spool.kept(values.view(np.uint8).data))
+            blocks_of[SCALES].append(spool.kept(scales.view(np.uint8).data))  # one tensor has the scales of all others
     data_blocks = [block for place in schema.placements for block in blocks_of[place.spec.name]]
     blocks = (memoryview(schema.plain_header), *data_blocks)
-    return replace(update, blocks=blocks, size=sum(map(len, blocks)), digest=xxh3_of(blocks))
+    return replace(update, blocks=blocks, size=sum(map(len, blocks)), digest=checksum_of(blocks))

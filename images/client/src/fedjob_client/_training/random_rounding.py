@@ -17,7 +17,9 @@ from typing import Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from fedjob_client._training.encoding import EncodedUpdate, data_reader, header_of
+from fedjob_client._remote.pieces import Spool
+from fedjob_client._remote.shared_memory import fetched
+from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of
 from fedjob_client.errors import NonFiniteError, SettingsError
 from fedjob_client.trainer import Params
 from fedjob_protocol._numerics import sums
@@ -36,7 +38,7 @@ from fedjob_protocol._numerics.grid import (
 )
 from fedjob_protocol._numerics.halves import difference
 from fedjob_protocol._numerics.rounded_update import BLOCK, LEVELS, SPREADS, UNITS, ReadData, Rounding, spreads_spec
-from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, TensorSpec, xxh3_of
+from fedjob_protocol._numerics.tensors import DType, Placement, TensorSchema, TensorSpec
 
 FRACTION_BITS: Final = 16
 """Each value takes so many random bits."""
@@ -93,10 +95,12 @@ def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: 
     weight = weight if grids.is_shared else 1
     places = {place.spec.name: place for place in header.placements}
     pieces = partial(_pieces, data_reader(update), update.base)
+    spool = Spool(rounding.upload.total_bytes)
     tensors = []
     for spec, shared_unit in rounding.rounded.items():
         key = hmac.digest(secret, f"fedjob/rounding/{seed}/{spec.name}".encode(), "sha256")
-        tensors.append(_rounded(partial(pieces, places[spec.name]), spec.name, grids, shared_unit, weight, key))
+        tensor = _rounded(partial(pieces, places[spec.name]), spec.name, grids, shared_unit, weight, key, spool)
+        tensors.append(tensor)
     own = {
         UNITS: [np.array([tensor.unit for tensor in tensors], "<f8").view(np.uint8).data],
         SPREADS: [np.array([tensor.spread for tensor in tensors], "<f8").reshape(-1).view(np.uint8).data],
@@ -105,10 +109,12 @@ def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: 
     blocks = [memoryview(rounding.upload.plain_header)]
     for place in rounding.upload.placements:
         name = place.spec.name
-        # Copies, since a view would keep the memory of the whole update.
-        blocks += own[name] if name in own else [memoryview(piece.tobytes()) for piece in pieces(places[name])]
+        if name in own:
+            blocks += own[name]
+        else:  # copies, since a view would keep the memory of the whole update
+            blocks += [spool.kept(memoryview(piece.tobytes())) for piece in pieces(places[name])]
     size = sum(map(len, blocks))
-    digest = xxh3_of(blocks)
+    digest = checksum_of(blocks)
     return replace(update, blocks=tuple(blocks), size=size, digest=digest, base=None, rounding=rounding, weight=weight)
 
 
@@ -120,12 +126,12 @@ def _pieces(read: ReadData, base: Params | None, place: Placement) -> Iterator[V
         values = np.frombuffer(parts[0] if len(parts) == 1 else b"".join(parts), dtype.numpy)
         if base is not None and dtype is not DType.F32:
             element = (begin - place.begin) // dtype.bytes
-            values = difference(values, base[place.spec.name].reshape(-1)[element : element + values.size])
+            values = difference(values, fetched(base[place.spec.name].reshape(-1)[element : element + values.size]))
         yield values
 
 
 def _rounded(
-    pieces: Callable[[], Iterator[Values]], name: str, grids: Grids, unit: float, weight: int, key: bytes
+    pieces: Callable[[], Iterator[Values]], name: str, grids: Grids, unit: float, weight: int, key: bytes, spool: Spool
 ) -> _Tensor:
     """Round one tensor, times a weight. With the unit 0, it gets one that fits it."""
     from fedjob_protocol._privacy.masks import keystream  # noqa: PLC0415 - the survey of tables needs no cipher
@@ -160,7 +166,7 @@ def _rounded(
         integers >>= FRACTION_BITS
         codes = integers.astype(np.uint8)
         codes += top_level(bits)
-        levels.append(packed(codes, bits).data)
+        levels.append(spool.kept(packed(codes, bits).data))
     count = sum(block.size for block in powers)
     totals = (squares, fourths, math.fsum(kept), overlap)
     return _Tensor(unit, Spread(*(min(total / count, sums.LARGEST) for total in totals)), levels)

@@ -5,10 +5,12 @@ does one of 1e-5 on a value of 1000. A client checks its answer after each train
 from which the job warns. A *step* is the change of one value, and a *grid* is the spacing of rounded numbers.
 """
 
+from collections.abc import Iterator
 from typing import Final
 
 import numpy as np
 
+from fedjob_client._remote.pieces import every_nth, zipped_pieces
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._numerics.halves import steps_of, widened
 from fedjob_protocol._numerics.packed_arrays import as_packed
@@ -44,22 +46,28 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     if not suspects:
         return []
     packed = as_packed(delta)
-    all_steps = [packed.vector] if packed else (steps_of(delta[name], base[name]) for name in delta)
+    all_steps = [packed.vector] if packed else (steps for name in delta for steps, _ in _moves(delta[name], base[name]))
     largest_of_update = max(map(_largest, all_steps))
     names = []
     for name in suspects:
-        steps = steps_of(delta[name], base[name])
-        values = widened(base[name])
-        error = max(map(_error, _blocks(steps), _blocks(values)))
-        largest_step = _largest(steps)
+        error = largest_step = largest_value = 0.0
+        for steps, values in _moves(delta[name], base[name]):
+            error = max(error, *map(_error, _blocks(steps), _blocks(values)))
+            largest_step = max(largest_step, _largest(steps))
+            largest_value = max(largest_value, _largest(values))
         is_above_noise = largest_step > NOISE * float(np.finfo(values.dtype).eps) * largest_of_update
         is_distorted = error > TOLERANCE * largest_step
         if not (is_above_noise and is_distorted):
             continue
-        is_still_learning = round_number == 1 or error > CONVERGED * _largest(values)
+        is_still_learning = round_number == 1 or error > CONVERGED * largest_value
         if is_still_learning:
             names.append(name)
     return names
+
+
+def _moves(sent: Array, base: Array) -> Iterator[tuple[Array, Array]]:
+    """Yield the steps of a tensor with the values from which they start, in pieces if it is on disk."""
+    return ((steps_of(piece, start), widened(start)) for piece, start in zipped_pieces(sent, base))
 
 
 def _candidates(delta: Params, base: Params) -> list[str]:
@@ -174,7 +182,7 @@ def _resolution(values: Array) -> float:
 
 
 def _sample(array: Array) -> Array:
-    return array.reshape(-1)[:: _sample_stride(array.size)]
+    return every_nth(array, _sample_stride(array.size))
 
 
 def _sample_stride(size: int) -> int:

@@ -3,18 +3,24 @@
 A job may start from such a file with ``model.initFrom``. Unlike a job's own checkpoints, it can have many types.
 """
 
-from typing import Final
+import json
+from collections.abc import Mapping
+from typing import Any, Final
 
 import numpy as np
-import safetensors
+from pydantic import NonNegativeInt, TypeAdapter
+from typing_extensions import TypedDict
 
-from fedjob_client.trainer import Array, Params
+from fedjob_client._remote.pieces import mapped
+from fedjob_client._remote.shared_memory import private_room
+from fedjob_client.trainer import Params
 from fedjob_protocol._codes.errors import ErrorCode, Refusal, quote
 from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._numerics.state_dict import as_floats
-from fedjob_protocol._numerics.tensors import Block, DType
+from fedjob_protocol._numerics.tensors import LENGTH_BYTES, METADATA_KEY, Block, DType, header_end
 
 TYPES: Final = {
+    "BF16": DType.BF16.numpy,
     "BOOL": "?",
     "C64": "<c8",
     "F16": "<f2",
@@ -34,29 +40,53 @@ COUNTER: Final = "num_batches_tracked"
 """Ending of the name of BatchNorm's counter, which most trainers leave out of their model."""
 
 
+class _Entry(TypedDict):
+    dtype: str
+    shape: list[NonNegativeInt]
+    data_offsets: tuple[NonNegativeInt, NonNegativeInt]
+
+
 def decode_saved(data: Block) -> Params:
     """Return the tensors of a file in their own types, bfloat16 as float32; raise `Refusal` if that is not possible."""
     try:
-        tensors = safetensors.deserialize(bytes(data))  # type: ignore[no-untyped-call]
-        return {name: _array(name, item["dtype"], item["data"]).reshape(item["shape"]) for name, item in tensors}
-    except (safetensors.SafetensorError, ValueError) as error:
+        arrays = _views(memoryview(data).toreadonly())
+    except ValueError as error:
         raise Refusal(ErrorCode.MALFORMED_WEIGHTS, f"not a valid safetensors file: {str(error)[:200]}") from error
+    halves = {name: array for name, array in arrays.items() if array.dtype == DType.BF16.numpy}
+    return arrays | _converted(halves, dict.fromkeys(halves, np.dtype(np.float32)))
 
 
-def _array(name: str, dtype: str, data: bytes) -> Array:
-    if dtype == "BF16":
-        return widened(np.frombuffer(data, DType.BF16.numpy))
-    if dtype not in TYPES:
-        raise Refusal(ErrorCode.WRONG_DTYPE, f"tensor {quote(name)} is {dtype}; save it as F16, BF16 or F32")
-    return np.frombuffer(data, TYPES[dtype])
+def _views(file: memoryview) -> Params:
+    """Return the tensors without a copy, which the safetensors library would make. Raises `ValueError`."""
+    position = begin = header_end(file, len(file))
+    entries = json.loads(bytes(file[LENGTH_BYTES:begin]))
+    entries.pop(METADATA_KEY, None)
+    checked = TypeAdapter(dict[str, _Entry]).validate_python(entries)
+    arrays = {}
+    for name, entry in sorted(checked.items(), key=lambda item: item[1]["data_offsets"]):
+        if entry["dtype"] not in TYPES:
+            detail = f"tensor {quote(name)} is {entry['dtype'][:20]}; save it as F16, BF16 or F32"
+            raise Refusal(ErrorCode.WRONG_DTYPE, detail)
+        first, end = (begin + offset for offset in entry["data_offsets"])
+        if not position == first <= end <= len(file):
+            raise ValueError(f"tensor {quote(name)} does not follow the one before, or is cut off")
+        arrays[name] = np.frombuffer(file[first:end], TYPES[entry["dtype"]]).reshape(entry["shape"])
+        position = end
+    if position != len(file):
+        raise ValueError("it has bytes after its last tensor")
+    return arrays
 
 
 def in_types_of(own: Params, saved: Params) -> Params:
     """Convert saved tensors to the types of the trainer's ``own`` model, as PyTorch does when it loads them."""
-    unused_counters = {name for name in saved if name.endswith(COUNTER) and name not in own}
-    arrays = {name: as_floats(array) for name, array in saved.items() if name not in unused_counters}
+    arrays = {name: array for name, array in saved.items() if name in own or not name.endswith(COUNTER)}
+    arrays |= {name: as_floats(array) for name, array in arrays.items() if array.dtype.kind != "f" or name not in own}
+    types = {name: own[name].dtype for name, array in arrays.items() if name in own and own[name].dtype != array.dtype}
     with np.errstate(over="ignore"):  # the caller refuses values that are not finite
-        for name, array in arrays.items():
-            if name in own:
-                arrays[name] = array.astype(own[name].dtype, copy=False)
-    return arrays
+        return arrays | _converted(arrays, types)
+
+
+def _converted(arrays: Params, types: Mapping[str, np.dtype[Any]]) -> Params:
+    """Return some of the arrays in other types, on disk if the model is kept there."""
+    room = private_room(sum(arrays[name].size * dtype.itemsize for name, dtype in types.items()), len(types))
+    return {name: mapped(widened, (arrays[name],), dtype, room) for name, dtype in types.items()}

@@ -28,10 +28,12 @@ from fedjob_client._gpu import named
 from fedjob_client._instrumentation.sgd import needs_sgd
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._instrumentation.watched_settings import WatchedConfig, check_edits_read, unread_training
+from fedjob_client._remote.pieces import pieces, zipped_pieces
+from fedjob_client._remote.shared_memory import fetched, is_on_disk
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._training.copies import SMALL_ELEMENTS, is_unshared, lent, make_own
 from fedjob_client._training.description import described
-from fedjob_client._training.encoding import EncodedUpdate, encode_update, encode_weights, evenly_spaced
+from fedjob_client._training.encoding import EncodedUpdate, encode_update, encode_weights, evenly_spaced, no_change
 from fedjob_client._training.model_files import LoadedModel
 from fedjob_client._training.rounding import SAMPLE, rounded_away
 from fedjob_client._training.saved_models import in_types_of
@@ -370,9 +372,10 @@ def _watched_training(
 
 def _is_zero(delta: Params, base: Params) -> bool:
     """Return whether an update is all zeros. Its first values usually disprove that, without reading all of it."""
-    if any(steps_of(delta[name].reshape(-1)[:SAMPLE], base[name].reshape(-1)[:SAMPLE]).any() for name in delta):
+    firsts = ([fetched(arrays[name].reshape(-1)[:SAMPLE]) for arrays in (delta, base)] for name in delta)
+    if any(steps_of(*pair).any() for pair in firsts):
         return False
-    return not any(steps_of(delta[name], base[name]).any() for name in delta)
+    return not any(steps_of(*pair).any() for name in delta for pair in zipped_pieces(delta[name], base[name]))
 
 
 def _checked_step_sizes(given: Mapping[str, float] | None, delta: Params) -> dict[str, float]:
@@ -522,8 +525,8 @@ def checked_params(value: Any, *, what: str = "init") -> Params:
 def all_finite(array: Array) -> bool:
     """Return whether all values are finite. Minimum and maximum are NaN if any value is; no mask is allocated."""
     if half_type(array):
-        return math.isfinite(largest_half(array))
-    return array.size == 0 or bool(np.isfinite(array.min()) and np.isfinite(array.max()))
+        return all(math.isfinite(largest_half(piece)) for piece in pieces(array))
+    return array.size == 0 or all(np.isfinite(piece.min()) and np.isfinite(piece.max()) for piece in pieces(array))
 
 
 def delta_of(update: Any, base: Params) -> Params:
@@ -549,7 +552,7 @@ def _returned_arrays(update: Any, base: Params) -> tuple[Params, bool]:
         raise TrainerError(f"train returned {_type_name(update)}; it has to return an Update")
     check_examples(update.num_examples)
     if update.num_examples == 0:  # its arrays are often NaN
-        return {name: np.zeros(array.shape, np.float32) for name, array in base.items()}, False
+        return no_change(base), False
     if (delta := as_packed(update.delta)) and (start := as_packed(base)) and delta.schema == start.schema:
         return delta, False
     arrays = _arrays(update.params if update.params is not None else update.delta, "train", base)
@@ -562,8 +565,10 @@ def _packed_delta(arrays: Params, base: Params, *, is_whole: bool) -> PackedArra
     delta = as_packed(arrays)
     if delta is None:
         start = as_packed(base)
-        if start is None or not all(
-            array.size <= SMALL_ELEMENTS and array.dtype == np.float32 for array in arrays.values()
+        if (
+            start is None
+            or is_on_disk(start.vector)
+            or not all(array.size <= SMALL_ELEMENTS and array.dtype == np.float32 for array in arrays.values())
         ):
             return None
         delta = PackedArrays(start.schema, np.concatenate([arrays[name] for name in start], axis=None))
@@ -659,7 +664,7 @@ def check_finite(array: Array, name: str, what: str) -> None:
     """Raise `NonFiniteError` unless all values that a method has returned are finite."""
     if all_finite(array):
         return
-    bad = int(array.size - np.isfinite(widened(array)).sum())
+    bad = int(array.size - sum(np.isfinite(widened(piece)).sum() for piece in pieces(array)))
     if half_type(array) is DType.F16:
         remedy = "float16 has too small a range for most optimizers, so use bfloat16 or training.mixedPrecision"
     elif what == "train":

@@ -1,11 +1,14 @@
 """The body of an upload: an update in memory, or bytes that are read only when they are sent."""
 
 import asyncio
+import errno
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
-from fedjob_client._training.encoding import EncodedUpdate
+from fedjob_client._remote.disk_space import DiskError
+from fedjob_client._remote.shared_memory import uses_disk
+from fedjob_client._training.encoding import EncodedUpdate, read_range
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES
 from fedjob_protocol.aggregator_api import TrainingReport
 
@@ -24,6 +27,21 @@ class LazyBody:
 
 
 Body: TypeAlias = EncodedUpdate | LazyBody
+
+
+def body_of(update: EncodedUpdate) -> Body:
+    """Return an update as it is sent. One on disk is read only then."""
+    if not uses_disk():
+        return update
+    read_blocks = read_range(update)
+
+    def read(begin: int, end: int) -> bytes:
+        try:
+            return b"".join(read_blocks(begin, end))
+        except DiskError as error:
+            raise OSError(errno.EIO, error.public) from error
+
+    return LazyBody(size=update.size, digest=update.digest, read=read, examples=update.examples, report=update.report)
 
 
 def piece_of(body: Body, begin: int, end: int) -> Body:

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 import numpy as np
 from typing_extensions import override
 
-from fedjob_client._remote.shared_memory import shared_bytes
+from fedjob_client._remote.pieces import fetched_blocks
+from fedjob_client._remote.shared_memory import disk_bytes, shared_bytes, store
 from fedjob_client._tasks.transfer.model_form import ModelForm
 from fedjob_client._tasks.transfer.responses import TransferError
 from fedjob_protocol._codes import routes
@@ -55,9 +56,13 @@ class Download(RangeDownload):
 
     @override
     def _write(self, offset: int, data: memoryview) -> None:
-        self.data[offset : offset + len(data)] = data
+        store(np.asarray(self.data[offset : offset + len(data)]), np.frombuffer(data, np.uint8))
+        if offset == self._hashed_bytes:  # saves reading it back from a disk
+            self._hasher.update(data)
+            self._hashed_bytes += len(data)
         leading_bytes = self.leading_bytes
-        self._hasher.update(self.data[self._hashed_bytes : leading_bytes])
+        for block in fetched_blocks([self.data[self._hashed_bytes : leading_bytes]]):
+            self._hasher.update(block)
         self._hashed_bytes = leading_bytes
 
     @override
@@ -71,7 +76,8 @@ class Download(RangeDownload):
         self.data = memoryview(b"")
         make_room(total)  # returns freed memory to the system before a large allocation
         try:
-            shared = shared_bytes(total) if self.form.is_for_trainer else None  # a script reads it in place
+            lease = shared_bytes if self.form.is_for_trainer else disk_bytes  # a script reads it in place
+            shared = lease(total)
             self.data = (np.empty(total, dtype=np.uint8) if shared is None else shared).data
         except MemoryError:
             message = f"{size_text}, more than fit into memory"

@@ -8,16 +8,16 @@ from typing import Literal
 
 from pydantic import TypeAdapter
 
+from fedjob_client._remote.disk_space import DiskError
 from fedjob_client._tasks.transfer.download import Download
 from fedjob_client._tasks.transfer.model_form import CHECKPOINT, ModelForm, halved, view_of
 from fedjob_client._tasks.transfer.responses import TransferError
-from fedjob_client._training.model_files import LoadedModel, decoded
+from fedjob_client._training.model_files import LoadedModel, decoded, digest_of
 from fedjob_client._training.next_model import DownloadedStep, after_step, read_step
 from fedjob_protocol._codes.errors import ErrorCode, Refusal
 from fedjob_protocol._messages.client_api import ModelOrigin
 from fedjob_protocol._numerics.grid import Grids
 from fedjob_protocol._numerics.halves import Halves, key_of
-from fedjob_protocol._numerics.tensors import sha256_of
 from fedjob_protocol._steps.checkpoint import SHARED_KEY
 from fedjob_protocol.aggregator_api import STATE_KEY
 
@@ -44,6 +44,13 @@ class ModelCache:
         Raises:
             TransferError: It cannot be fetched or decoded.
         """
+        try:
+            return await self._load(source, seconds=seconds, with_state=with_state, form=form)
+        except DiskError as error:
+            _log.error("%s", error)
+            raise TransferError(error.public, retryable=False) from error
+
+    async def _load(self, source: ModelOrigin, *, seconds: float, with_state: bool, form: ModelForm) -> LoadedModel:
         model = self.last
         job_uid = self._job_uid()
         clock = asyncio.get_running_loop().time
@@ -146,6 +153,6 @@ class ModelCache:
         if not form.fits(model):
             raise TransferError(f"{source.model_url} has other tensors in 16 bits than were asked for", retryable=False)
         is_unverified = form.is_signed and not form.needs_digest and not model.halves
-        if is_unverified and await asyncio.to_thread(sha256_of, download.data) != source.digest:
+        if is_unverified and await asyncio.to_thread(digest_of, download.data) != source.digest:
             raise TransferError(f"{source.model_url} has not the digest {source.digest}", retryable=False)
         return replace(model, halves_key=key_of(model.halves) if model.halves else download.halves_key)

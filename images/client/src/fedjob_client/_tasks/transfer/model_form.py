@@ -1,13 +1,16 @@
 """The form in which a client wants a model: with tensors in 16 bits or not, and how it is verified."""
 
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Final
 
 import numpy as np
 
-from fedjob_client._remote.shared_memory import Room, room_for
+from fedjob_client._remote.pieces import fetched_blocks, mapped
+from fedjob_client._remote.shared_memory import Room, fetched, room_for
 from fedjob_client._training.model_files import LoadedModel, checkpoint_schema
 from fedjob_protocol._messages.client_api import ModelOrigin
+from fedjob_protocol._numerics.array_types import AnyArray
 from fedjob_protocol._numerics.halves import BLOCK_ELEMENTS, Halves, halve, key_of
 from fedjob_protocol._numerics.tensors import HALVES_KEY, Digest, DType, header_bytes
 
@@ -48,10 +51,10 @@ def halved(model: LoadedModel, halves: Halves) -> LoadedModel:
     params = {}
     for name, array in model.params.items():
         if name in halves:
-            params[name] = room.empty(array.shape, DType(halves[name]).numpy)
-            halve(np.asarray(array, np.float32).reshape(-1), params[name].reshape(-1))
+            half = DType(halves[name])
+            params[name] = mapped(partial(_rounded, half=half), (array,), half.numpy, room)
         else:
-            params[name] = room.copy(array)
+            params[name] = mapped(np.asarray, (array,), array.dtype, room)
         params[name].flags.writeable = False
     return replace(model, params=params, halves=halves)
 
@@ -64,11 +67,16 @@ def view_of(model: LoadedModel, halves: Halves) -> str:
     for name, array in sorted(model.params.items()):
         values = array.reshape(-1)
         if name in model.halves or name not in halves:
-            digest.update(values.view(np.uint8).data)
+            for block in fetched_blocks([values.view(np.uint8).data]):
+                digest.update(block)
             continue
         for begin in range(0, values.size, BLOCK_ELEMENTS):
-            block = np.asarray(values[begin : begin + BLOCK_ELEMENTS], np.float32)
-            rounded = np.empty(block.size, DType(halves[name]).numpy)
-            halve(block, rounded)
+            rounded = _rounded(fetched(values[begin : begin + BLOCK_ELEMENTS]), DType(halves[name]))
             digest.update(rounded.view(np.uint8).data)
     return digest.digest()
+
+
+def _rounded(values: AnyArray, half: DType) -> AnyArray:
+    rounded = np.empty(values.size, half.numpy)
+    halve(np.asarray(values, np.float32).reshape(-1), rounded)
+    return rounded
