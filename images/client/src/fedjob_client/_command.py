@@ -115,6 +115,7 @@ def run(settings: Settings) -> NoReturn:
     """Listen, load the job, serve."""
     recorder = MetricsRecorder()
     listening = listen(settings, recorder)
+    _run_if_further_node(settings, listening)
     # Imported here, because they import NumPy, which then reads its number of threads.
     from fedjob_client._cuda.choice import simple_backend  # noqa: PLC0415
     from fedjob_client._lifecycle.workload import installed_data_part  # noqa: PLC0415
@@ -146,6 +147,22 @@ def run(settings: Settings) -> NoReturn:
             _log.info("traceback of the error:", exc_info=raised)
         die(_for_status(with_dockerfile(error, settings.config), settings.config), EXIT_FATAL)
     serve(create_app(settings, loaded, recorder, pulse=Pulse(settings)), settings, listening)
+
+
+def _run_if_further_node(settings: Settings, listening: socket.socket) -> None:
+    """In a further pod of a client with several nodes: enter the job's code, and run ranks for ever."""
+    from fedjob_client._nodes.links import node_rank  # noqa: PLC0415 - after the number of threads is set
+
+    try:
+        if settings.config is None or not node_rank(os.environ):
+            return
+        set_identity(os.environ, settings.config)
+        enter_workspace(with_code(settings.config, os.environ))
+    except ClientError as error:
+        die(error, EXIT_FATAL)
+    from fedjob_client._program.further_node import serve_further_node  # noqa: PLC0415
+
+    serve_further_node(settings, listening, partial(die, code=EXIT_FATAL))
 
 
 def _for_status(error: ClientError, config: ClientConfig | None) -> ClientError:

@@ -110,6 +110,10 @@ class StoreUnreachableError(ClientError):
     reason = Reason.TRANSFER_FAILED
 
 
+class NodeLostError(ClientError):
+    """One of a client's nodes is gone, or has not come. That is no fault of the trainer."""
+
+
 class NonFiniteError(TrainerError):
     """A trainer returned NaN or infinite values."""
 

@@ -1,73 +1,105 @@
-"""Start the process of a script, or one for each rank of ``torchrunProcesses``, with its environment variables.
+"""Start the process of a script, or one for each rank of ``torchrunProcesses`` on each of its ``nodes``."""
 
-Experiment trackers and crash reports upload a process's environment, so the job's tokens and keys must not be in it.
-"""
-
+import math
 import os
 import socket
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Final
 
-from fedjob_client._datasets.published import MIRROR_VARIABLE
-from fedjob_client._remote.children import Children, loopback_variables
+from fedjob_client._nodes.leading import Plan, are_nodes_local, node_folder, start_ranks
+from fedjob_client._nodes.messages import Start, WorkerHello
+from fedjob_client._remote.children import Children
+from fedjob_client._remote.interface import Watch, unwatched
+from fedjob_client._remote.variables import CLIENT_PREFIX, LOOPBACK, loopback_variables, script_variables
 from fedjob_client._scripts.messages import Launch
-from fedjob_client.settings import THREAD_VARIABLES
-from fedjob_protocol._runtime.environment import FIXED_HASH_SEED, HASH_SEED_VARIABLE
-from fedjob_protocol._runtime.gpus import GPUS_VARIABLE, SLOT_VARIABLE
+from fedjob_protocol._runtime.gpu_driver import VISIBLE_VARIABLE
 from fedjob_protocol._runtime.lifeline import LIFELINE_VARIABLE
-from fedjob_protocol._user_code.packages.activation import package_variables
 from fedjob_protocol.config import Device
 
 PROGRAM: Final = "fedjob_client.script._program"
-LOOPBACK: Final = "127.0.0.1"
-PASSED_ON: Final = ("FEDJOB_CLIENT_", "FEDJOB_LOG_", GPUS_VARIABLE, SLOT_VARIABLE, MIRROR_VARIABLE)
-"""The beginnings of those of fedjob's variables that a script gets. A new secret is thus left out by default."""
+DESCRIPTORS: Final = ("step_pipe", "shared_memory", "store_socket")
+"""The fields of a `Launch` that a process inherits from its client."""
 
 
-def start_script(children: Children, command: Sequence[str], launch: Launch) -> None:
-    """Start a script's file with its arguments; raise `ClientError`."""
+def start_script(
+    children: Children,
+    command: Sequence[str],
+    launch: Launch,
+    watch: Watch = unwatched,
+    limit_seconds: float = math.inf,
+) -> None:
+    """Start a script's file with its arguments; raise `ClientError`. Watch and limit are for the wait for nodes."""
     if launch.ranks is None:
         _start_rank(children, command, launch, {})
-        return
+    elif launch.nodes == 1:
+        _start_on_one_node(children, command, launch, launch.ranks)
+    else:
+        processes = launch.ranks // launch.nodes
+        identity = {name: value for name, value in os.environ.items() if name.startswith(CLIENT_PREFIX)}
+        plan = Plan(
+            nodes=launch.nodes,
+            processes=processes,
+            variables=identity | _device_variables(launch),
+            descriptors=_descriptors(launch),
+            start_of=partial(_start_of, command, launch, processes),
+            watch=watch,
+            limit_seconds=limit_seconds,
+        )
+        start_ranks(children, plan)
+
+
+def _start_on_one_node(children: Children, command: Sequence[str], launch: Launch, ranks: int) -> None:
     with socket.create_server((LOOPBACK, 0)) as store:
         _, port = store.getsockname()
         first = replace(launch, store_socket=store.fileno())
-        for rank in range(launch.ranks):
+        for rank in range(ranks):
             own = replace(launch, rank=rank, step_pipe=None) if rank else first
-            _start_rank(children, command, own, _torchrun_variables(rank, launch.ranks, port))
+            _start_rank(children, command, own, _torchrun_variables(rank, ranks, port))
 
 
 def _start_rank(children: Children, command: Sequence[str], launch: Launch, variables: dict[str, str]) -> None:
-    inherited = (launch.step_pipe, launch.shared_memory, launch.store_socket)
     children.add(
         [PROGRAM, *command],
         launch.rank if (launch.ranks or 1) > 1 else None,
-        [descriptor for descriptor in inherited if descriptor is not None],
-        env=_environment(os.environ, launch) | variables,
+        _descriptors(launch),
+        env=script_variables(os.environ) | _device_variables(launch) | launch.variables() | variables,
         stdin=subprocess.DEVNULL if LIFELINE_VARIABLE in os.environ else None,  # for `breakpoint()`
     )
 
 
-def _environment(inherited: Mapping[str, str], launch: Launch) -> dict[str, str]:
-    """Return the variables of one process, from those of the client."""
-    environment = dict.fromkeys(THREAD_VARIABLES, "1")
-    environment["CUBLAS_WORKSPACE_CONFIG"] = ":4096:8"  # makes cuBLAS deterministic, if it is set before its first use
-    for name, value in inherited.items():
-        if name.startswith(PASSED_ON) or not name.startswith("FEDJOB_"):
-            environment[name] = value
-    if not environment.get(HASH_SEED_VARIABLE):
-        environment |= FIXED_HASH_SEED
-    if launch.context.device is Device.CPU:  # scripts take any GPU that they see
-        environment["CUDA_VISIBLE_DEVICES"] = ""
-    return environment | package_variables(inherited) | launch.variables()
+def _start_of(command: Sequence[str], launch: Launch, processes: int, worker: WorkerHello) -> Start:
+    """Return the start of one rank among those of several nodes."""
+    moved = partial(_moved, Path.cwd(), Path(worker.folder))
+    launch = replace(launch, rank=worker.rank, client_pid=worker.pid, folders=tuple(map(moved, launch.folders)))
+    if worker.rank:
+        launch = replace(launch, **dict.fromkeys(DESCRIPTORS))  # type: ignore[arg-type]
+    if launch.tensor_folder and are_nodes_local():
+        launch = replace(launch, tensor_folder=node_folder(launch.tensor_folder, worker.rank // processes))
+    file, *arguments = command
+    return Start(command=(PROGRAM, moved(file), *arguments), variables=launch.variables())
+
+
+def _moved(ours: Path, theirs: Path, path: str) -> str:
+    """Return a path of the job's code as another node has it, in its own working folder."""
+    return str(theirs / Path(path).relative_to(ours)) if Path(path).is_relative_to(ours) else path
+
+
+def _descriptors(launch: Launch) -> list[int]:
+    return [descriptor for name in DESCRIPTORS if (descriptor := getattr(launch, name)) is not None]
+
+
+def _device_variables(launch: Launch) -> dict[str, str]:
+    return {VISIBLE_VARIABLE: ""} if launch.context.device is Device.CPU else {}  # scripts take any GPU that they see
 
 
 def _torchrun_variables(rank: int, ranks: int, port: int) -> dict[str, str]:
     """Return the variables that ``torchrun --standalone`` gives a process, and keep its connections on loopback.
 
-    torchrun itself would open an unauthenticated port to the network, and hide its processes' exit codes and stacks.
+    One node needs no rendezvous, and so saves the time and the memory of torchrun's own process.
     """
     return {
         **dict.fromkeys(("RANK", "LOCAL_RANK", "ROLE_RANK"), str(rank)),

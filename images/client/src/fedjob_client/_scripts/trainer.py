@@ -20,7 +20,8 @@ from fedjob_client._adapter import METHODS, Adapter
 from fedjob_client._instrumentation.step_meter import meter_of
 from fedjob_client._instrumentation.watched_settings import reads_of
 from fedjob_client._remote import shared_memory
-from fedjob_client._remote.children import Children, RemoteError
+from fedjob_client._remote.causes import RemoteError
+from fedjob_client._remote.children import Children
 from fedjob_client._remote.interface import LOAD_WATCH, Facts, RemoteTrainer, Watch, patient, reload_watch, unwatched
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._scripts.arguments import script_arguments
@@ -118,7 +119,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         self._config = config
         self._find_file = find_file
         self._context = context
-        self._ranks = config.torchrun_processes or 1
+        self._ranks = (config.torchrun_processes or 1) * (config.nodes or 1)
         self.state = {}
         """For each object of ``keep``, its state at each rank."""
         self.initial: Params | None = None
@@ -264,13 +265,15 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             client_pid=os.getpid(),
             has_origin=config.has_origin,
             is_private=differential(config.privacy, PrivacyUnit.CLIENT) is not None,
-            ranks=config.torchrun_processes,
+            ranks=self._ranks if config.torchrun_processes else None,
+            nodes=config.nodes or 1,
             step_pipe=self._step_writer,
             shared_memory=shared_memory.create(),
         )
         began = time.monotonic()
-        start_script(self.processes, [str(file), *script_arguments(config.args, launch.context)], launch)
         limit_seconds = STARTUP_SHARE * (config.startup_seconds or math.inf)
+        command = [str(file), *script_arguments(config.args, launch.context)]
+        start_script(self.processes, command, launch, watch, limit_seconds)
         self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds, watch))[0]
         self._has_loaded = False
         """True once the process has got a model from the job."""

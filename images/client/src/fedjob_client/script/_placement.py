@@ -7,7 +7,7 @@ from typing import Any
 
 import torch
 
-from fedjob_client.errors import GpuUnavailableError, SettingsError
+from fedjob_client.errors import GpuUnavailableError
 from fedjob_client.torch._device import choose_device
 from fedjob_protocol.config import Device
 
@@ -42,16 +42,6 @@ def own_device(wanted: Device) -> Any:
     if device.index is not None:
         torch.cuda.set_device(device)
     return device
-
-
-@cache  # keeps the store alive
-def open_store(listening: int) -> Any:
-    """Serve the store through which ``init_process_group`` finds the other ranks, on an inherited socket."""
-    if torch.__version__.startswith("2.0."):  # its store takes no socket, and would listen on every address
-        raise SettingsError(f"torchrunProcesses needs PyTorch 2.1 or later, but the script has {torch.__version__}")
-    host = os.environ["MASTER_ADDR"]
-    port = int(os.environ["MASTER_PORT"])
-    return torch.distributed.TCPStore(host, port, is_master=True, wait_for_workers=False, master_listen_fd=listening)
 
 
 def fix_order_of_sums() -> None:

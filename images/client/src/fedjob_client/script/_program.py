@@ -45,7 +45,7 @@ def _run_script() -> NoReturn:
         if "torch" in sys.modules:
             _prepare_torch()
         if (listening := launch().store_socket) is not None:
-            from fedjob_client.script._placement import open_store  # noqa: PLC0415 - needs PyTorch
+            from fedjob_client._nodes.store import open_store  # noqa: PLC0415 - needs PyTorch
 
             open_store(listening)
         runpy.run_path(file, run_name="__main__")

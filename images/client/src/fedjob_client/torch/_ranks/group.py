@@ -16,7 +16,7 @@ import torch
 from torch import distributed
 from torch.nn.parallel import DistributedDataParallel
 
-from fedjob_client._remote.children import loopback_variables
+from fedjob_client._remote.variables import loopback_variables
 from fedjob_client.torch._batches import on_device
 from fedjob_client.torch._loop import Means
 from fedjob_client.torch._ranks.mean_loss import CHECKED_BATCHES, check_mean_loss
