@@ -80,6 +80,12 @@ class ScriptFaultError(_MisuseError):
     reason = Reason.SCRIPT_FAULT
 
 
+class TensorsLostError(_MisuseError):
+    """A rank cannot read the tensors of its script's state."""
+
+    reason = Reason.STATE_LOST
+
+
 class UnscaledError(_MisuseError):
     """A built-in model's features are too large for its learning rate."""
 

@@ -54,11 +54,11 @@ class NotStorableError(StateError):
         super().__init__(f"the trainer's state cannot be stored: {problem}; {remedy}", public)
 
 
-def dumps(state: dict[str, Any]) -> bytes:
-    """Pickle the result of ``state_dict``; raise `NotStorableError`."""
+def dumps(state: dict[str, Any], extract: Callable[[Any], object] = lambda _: None) -> bytes:
+    """Pickle the result of ``state_dict``; raise `NotStorableError`. ``extract`` may replace objects by references."""
     stream = io.BytesIO()
     try:
-        _StatePickler(stream, references={}).dump(state)
+        _StatePickler(stream, extract).dump(state)
     except MemoryError:
         raise
     except Exception as error:
@@ -67,9 +67,9 @@ def dumps(state: dict[str, Any]) -> bytes:
     return stream.getvalue()
 
 
-def loads(data: bytes, move: Move | None = None) -> Any:
+def loads(data: bytes, move: Move | None = None, insert: Callable[[Any], Any] | None = None) -> Any:
     """Undo `dumps`, for data that this client has written. Tensors of a GPU arrive where ``move`` says."""
-    unpickler = _MovingUnpickler(io.BytesIO(data), move)
+    unpickler = _MovingUnpickler(io.BytesIO(data), move, insert)
     state = unpickler.load()
     upgrade_objects(_created_by(unpickler))  # an earlier release may have stored them
     return state
@@ -95,7 +95,8 @@ def pickled(
         NotStorableError: A new trainer would not get the same attributes back.
     """
     stream = io.BytesIO()
-    pickler = _StatePickler(stream, _references(fresh, now, changed, unstable))
+    references = _references(fresh, now, changed, unstable)
+    pickler = _StatePickler(stream, lambda item: references.get(id(item)))
     arrays: list[tuple[str, Any]] = []
     for name in changed:
         try:
@@ -276,17 +277,17 @@ def _without_secret(item: Any) -> Any:
 class _StatePickler(pickle.Pickler):
     """Writes references in place of some objects, and collects the `arrays` that it stores."""
 
-    def __init__(self, stream: io.BytesIO, references: dict[int, Reference]) -> None:
+    def __init__(self, stream: io.BytesIO, refer: Callable[[Any], object]) -> None:
         super().__init__(stream, pickle.HIGHEST_PROTOCOL)
-        self._references = references
+        self._refer = refer
         self._adds_noise = privacy_source() is not None
         self.arrays: dict[int, Any] = {}
         self._contents: dict[int, Any] = {}
         """The inner arrays as which parameters and tensors are pickled. In `arrays`, they would look like views."""
 
     @override
-    def persistent_id(self, obj: Any) -> Reference | None:
-        return self._references.get(id(obj))
+    def persistent_id(self, obj: Any) -> object:
+        return self._refer(obj)
 
     @override
     def reducer_override(self, obj: Any) -> Any:
@@ -322,9 +323,14 @@ class _StatePickler(pickle.Pickler):
 class _MovingUnpickler(pickle.Unpickler):
     """Creates tensors and generators on the devices of this process."""
 
-    def __init__(self, stream: io.BytesIO, move: Move | None) -> None:
+    def __init__(self, stream: io.BytesIO, move: Move | None, insert: Callable[[Any], Any] | None = None) -> None:
         super().__init__(stream)
         self._move = move or Move()
+        self._insert = insert
+
+    @override
+    def persistent_load(self, pid: Any) -> Any:
+        return self._insert(pid) if self._insert else super().persistent_load(pid)
 
     @override
     def find_class(self, module: str, name: str, /) -> Any:

@@ -77,6 +77,13 @@ def is_training(step: Step | None) -> bool:
     return step is not None and step > INITIAL_STEP and not is_evaluation(step)
 
 
+def write_error(folder: Path, cause: str | None) -> ColumnError:
+    """Return the error for a state that its disk has not taken."""
+    problem = f"cannot write the trainer's state: {cause}"
+    remedy = "make room in the state directory; for a pod, expand its claim, and raise spec.clientState.size"
+    return ColumnError(f"{problem} ({folder}); {remedy}", f"{problem}; {remedy}")
+
+
 class StateFiles:
     """One step's view of a client's folder. Raises `DataError` if a file cannot be read or written.
 
@@ -151,9 +158,7 @@ class StateFiles:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)  # a state may hold examples
             write_durably(self._file(self._step), [checksum.digest(), *parts], temporary=self._folder / "trainer.new")
         except OSError as error:
-            problem = f"cannot write the trainer's state: {error.strerror}"
-            remedy = "make room in the state directory; for a pod, expand its claim, and raise spec.clientState.size"
-            raise ColumnError(f"{problem} ({self._folder}); {remedy}", f"{problem}; {remedy}") from error
+            raise write_error(self._folder, error.strerror) from error
 
     def _remove(self, steps: set[Step]) -> None:
         try:

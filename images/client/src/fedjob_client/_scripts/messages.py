@@ -29,6 +29,12 @@ UNLISTED: Final = "unlisted"
 """The beginning of the names of optimizers and schedules that ``keep`` lacks. They are stored once they change."""
 
 
+def tensor_file(state: bytes) -> str:
+    """Return the digest of the tensors that a kept state has on its node, if any. It follows the device's name."""
+    _device, _, digest = state[: max(state.find(b"\n"), 0)].decode().partition(" ")
+    return digest
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Launch:
     """All that a process knows at its start. The workers of its data loaders inherit it."""
@@ -79,6 +85,8 @@ class ModelFacts:
     tensors: int = 0
     data_bytes: int = 0
     """The size of the job's model in a checkpoint."""
+    is_distributed: bool = False
+    """True if only rank 0 gets arrays, and passes them on to the others."""
     is_sharded: bool = False
     """True if the ranks hold the job's tensors in parts. No process may then hold them all."""
 
@@ -145,6 +153,8 @@ class StepRequest:
     """The fields of the `TrainConfig`; ``None`` for an evaluation."""
     kept: KeptStates = field(default_factory=dict)
     """Empty before the first training."""
+    tensor_files: frozenset[str] = frozenset()
+    """The `tensor_file` of each state of all ranks."""
     columns: tuple[str, ...] = ()
     room: Bytes | None = None
     """Shared memory for the result of a training."""

@@ -1,12 +1,14 @@
 """The trainer of a job whose ``trainer`` is a script: each of its calls is a request to the script's process.
 
 The trainer holds the pickled states of the script's ``keep``, and sends them with every request. So the script's
-process can repeat a round, and a new process can continue.
+process can repeat a round, and a new process can continue. Ranks store the large tensors of these states themselves.
 """
 
 import logging
 import math
 import os
+import shutil
+import tempfile
 import time
 import weakref
 from collections.abc import Callable, Mapping, Sequence
@@ -35,6 +37,7 @@ from fedjob_client._scripts.messages import (
     SavePretrained,
     StepRequest,
     StepResult,
+    tensor_file,
 )
 from fedjob_client._scripts.process import start_script
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
@@ -59,6 +62,8 @@ FIRST_NOTE_SECONDS: Final = 60.0
 """A start or an evaluation logs its stack after this time, and again whenever the time has doubled."""
 STARTUP_SHARE: Final = 0.8
 """The script's share of ``startupDeadlineSeconds``. Its stack has to reach the status before the pod is removed."""
+TENSOR_FOLDER: Final = "tensors"
+"""In the client's state folder, on each of its nodes."""
 CANNOT_EVALUATE: Final = "the script cannot evaluate; pass evaluate= to script.rounds, or set spec.evaluation.modes: []"
 NO_REFERENCE: Final = (
     "the script's reference is the model of initFrom, which the job has not kept, since its first client has no "
@@ -120,6 +125,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         self._find_file = find_file
         self._context = context
         self._ranks = (config.torchrun_processes or 1) * (config.nodes or 1)
+        self._tensor_folder = self._folder_for_tensors() if config.torchrun_processes else None
         self.state = {}
         """For each object of ``keep``, its state at each rank."""
         self.initial: Params | None = None
@@ -202,9 +208,14 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             columns=order.wanted if order else (),
             room=shared_memory.room_for(data_bytes, len(request.params)) if request.training else None,
             reference=self._reference(),
+            tensor_files=frozenset(tensor_file(state) for states in self.state.values() for state in states),
         )
+        of_others = request
+        if self.ready.model.is_distributed:
+            of_others = replace(request, params={}, room=None, reference=request.reference and {})
         kept_by_rank = [{name: states[rank] for name, states in self.state.items()} for rank in range(self._ranks)]
-        results: list[StepResult] = self._ask([replace(request, kept=kept) for kept in kept_by_rank], watch)
+        requests = [replace(of_others if rank else request, kept=kept) for rank, kept in enumerate(kept_by_rank)]
+        results: list[StepResult] = self._ask(requests, watch)
         self._note(results[0].observed)
         if request.training:
             self._keep(results)
@@ -224,7 +235,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         if tuple(names) != self.ready.kept_names:
             raise TrainerError(f"it has {names}, but the script keeps {list(self.ready.kept_names)}")
         if any(len(states) != self._ranks for states in state.values()):
-            raise TrainerError("it was stored with another torchrunProcesses")
+            raise TrainerError("it was stored with another number of ranks")
         self.state = state
 
     @property
@@ -255,6 +266,13 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             has_personal_output=lambda: model.has_personal_output,
         )
 
+    def _folder_for_tensors(self) -> Path:
+        if self._context.state_folder is not None:
+            return self._context.state_folder / TENSOR_FOLDER
+        folder = tempfile.mkdtemp(prefix="fedjob-tensors-")
+        weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
+        return Path(folder)
+
     def _start(self, watch: Watch = unwatched) -> None:
         self.processes.close()
         config = self._config
@@ -267,6 +285,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             is_private=differential(config.privacy, PrivacyUnit.CLIENT) is not None,
             ranks=self._ranks if config.torchrun_processes else None,
             nodes=config.nodes or 1,
+            tensor_folder=self._tensor_folder,
             step_pipe=self._step_writer,
             shared_memory=shared_memory.create(),
         )
@@ -285,7 +304,8 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         if saved is None and self._has_loaded and not facts.keeps_initial:
             self._start()
         room = shared_memory.room_for(facts.data_bytes, facts.tensors) if saved is None else None
-        answers: list[Params] = self._ask([Initialize(saved=saved, room=room)] * self._ranks, unwatched)
+        others = [Initialize(saved=None if saved is None else {})] * (self._ranks - 1)
+        answers: list[Params] = self._ask([Initialize(saved=saved, room=room), *others], unwatched)
         return answers[0]
 
     def _revive(self, watch: Watch = unwatched) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook
 
+from fedjob_client._shards import is_dtensor
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._optimizers import optimizers_in, parameters_of
 from fedjob_client.script._schedules import Schedules, unlisted
@@ -124,7 +125,7 @@ class Carried:
             used, version = mark
             if used() is gradient and version == gradient._version:  # noqa: SLF001 - probed
                 return False
-        return bool(gradient.is_sparse or gradient.any())
+        return bool(gradient.is_sparse or is_dtensor(gradient) or gradient.any())  # all ranks have to agree
 
     def _drop_gradients(self, parameters: Sequence[Any]) -> None:
         for optimizer in self._kept_optimizers:  # that of Opacus has further gradients

@@ -2,30 +2,35 @@
 
 The script refers to them through its own variables, so they are changed in place and never replaced. An object that
 still has the wanted state is left alone, so that an undisturbed job trains as the script does alone. A stored state is
-a line with the model's device, followed by a pickle; a restart on another device moves its tensors.
+a line with the model's device, followed by a pickle; a restart on another device moves its tensors. Under torchrun,
+large tensors are in a file of their own, which that line names too.
 """
 
 import math
 import re
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final, NamedTuple
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import numpy as np
 import xxhash
 
 from fedjob_client._lifecycle.devices import Move
-from fedjob_client._lifecycle.pickling import dumps, loads
+from fedjob_client._lifecycle.pickling import NotStorableError, dumps, loads
 from fedjob_client._lifecycle.reseeding import generator_access
-from fedjob_client._scripts.messages import CARRIED, UNLISTED, KeptStates
+from fedjob_client._scripts.messages import CARRIED, UNLISTED, KeptStates, tensor_file
 from fedjob_client.errors import ScriptFaultError, TrainerError, one_line
 from fedjob_client.randomness import privacy_source
 from fedjob_client.script._optimizers import load_in_place
 from fedjob_client.script._watch.samples import distance, is_weight, memory_of, sample
 from fedjob_client.trainer import Params
+
+if TYPE_CHECKING:
+    from fedjob_client.script._tensor_files import TensorFiles
 
 CHANGED_SETTING: Final = (
     "the script has another learning rate or schedule than its stored state, which would override it; undo the change, "
@@ -51,9 +56,11 @@ class KeptObjects:
     """The objects of ``keep``. Raises `TrainerError` for one that cannot be kept.
 
     ``carried`` has the state that the model holds besides its weights. It is stored only if it is not empty.
+    ``folder`` takes the large tensors.
     """
 
-    def __init__(self, objects: Sequence[Any], device: str, carried: Any = None) -> None:
+    def __init__(self, objects: Sequence[Any], device: str, carried: Any = None, folder: Path | None = None) -> None:
+        self._files = _tensor_files(folder) if folder else None
         self.generators = list(filter(None, map(generator_access, objects)))
         self._device = device
         self._carried = carried
@@ -73,12 +80,17 @@ class KeptObjects:
         """Those of the last `capture`, until a step begins."""
         self._first = self.capture()
 
+    def begin(self, round_number: int, tensor_files: Collection[str]) -> None:
+        """Announce a training, and the files that its ranks start from."""
+        if self._files:
+            self._files.begin(round_number, tensor_files)
+
     def capture(self) -> KeptStates:
-        """Return the current states."""
-        states = {name: self._current(name) for name in self._accesses}
+        """Return the current states, and store their large tensors."""
+        states = {name: self._current(name, is_stored=True) for name in self._accesses}
         self._digests = {name: xxhash.xxh3_128_digest(data) for name, data in states.items()}
         if self._carried and (state := self._carried.state_dict()):
-            states[CARRIED] = self._pickled(CARRIED, state)
+            states[CARRIED] = self._pickled(CARRIED, state, is_stored=True)
         # A script whose optimizer stays as it was created has no state.
         return {
             name: data
@@ -149,28 +161,38 @@ class KeptObjects:
             for name, access in accesses.items():
                 access.write(present[name])
 
-    def _current(self, name: str) -> bytes:
+    def _current(self, name: str, *, is_stored: bool = False) -> bytes:
         """Return an object's state. That of a generator of noise must not reach the disk."""
         access = self._accesses[name]
-        return self._pickled(name, None if access.seed and privacy_source() else access.read())
+        return self._pickled(name, None if access.seed and privacy_source() else access.read(), is_stored=is_stored)
 
-    def _pickled(self, name: str, state: Any) -> bytes:
+    def _pickled(self, name: str, state: Any, *, is_stored: bool) -> bytes:
+        content = {"state": state, "rates": self._rates.get(name, {})}
         try:
-            return f"{self._device}\n".encode() + dumps({"state": state, "rates": self._rates.get(name, {})})
-        except TrainerError as error:
+            digest, pickled = self._files.dumps(content, is_stored=is_stored) if self._files else ("", dumps(content))
+        except NotStorableError as error:
             cause = one_line(error.__cause__ or error)
             raise TrainerError(f"{name} cannot be pickled ({cause}); keep only plain data in it") from error
+        return f"{self._device} {digest}".rstrip().encode() + b"\n" + pickled
 
     def _unpickled(self, data: bytes, read: Callable[[], Any], rates: Mapping[str, float] | None = None) -> Any:
-        source, _, pickled = data.partition(b"\n")
-        move = Move(source.decode(), self._device)
-        stored = loads(pickled, move)
+        line, _, pickled = data.partition(b"\n")
+        source, *_ = line.decode().split()
+        move = Move(source, self._device)
+        digest = tensor_file(data)
+        stored = self._files.loads(digest, pickled, move) if self._files and digest else loads(pickled, move)
         for key, old in stored.pop("rates", {}).items():
             if rates and rates.get(key, old) != old:
                 raise ScriptFaultError(CHANGED_SETTING, f"{key} began at {old}, and is {rates[key]} in the script")
         if move.is_needed:
             stored = move.placed(stored, like={"state": read()})
         return stored["state"]
+
+
+def _tensor_files(folder: Path) -> "TensorFiles":
+    from fedjob_client.script._tensor_files import TensorFiles  # noqa: PLC0415 - needs PyTorch
+
+    return TensorFiles(folder)
 
 
 def _access(name: str, item: Any) -> _Access:

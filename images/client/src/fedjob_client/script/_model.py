@@ -13,11 +13,11 @@ from fedjob_client._remote.shared_memory import Room
 from fedjob_client._scripts.messages import Change, ModelFacts
 from fedjob_client.errors import TrainerError, _MisuseError
 from fedjob_client.script._context import launch
-from fedjob_client.trainer import Array, Params, check_shapes
+from fedjob_client.trainer import Params, check_shapes
 from fedjob_protocol._numerics.packed_arrays import PackedArrays, as_packed
 
-Finish: TypeAlias = Callable[[], Change]
-"""Checks a training that has had examples, and returns its effect."""
+Finish: TypeAlias = Callable[[bool], Change]
+"""Learns whether a training has had examples. If so, it checks that training, and returns its effect."""
 RATE_SETTINGS: Final = ("learning_rate", "rate_factor")
 """A script that reads one of these lowers its rate itself after a divergence."""
 _ARRAY_TYPES: Final = (np.ndarray, np.generic)
@@ -61,8 +61,8 @@ class ScriptModel(Protocol):
     def halves(self) -> dict[str, str]:
         """Return the job's tensors that are in 16 bits, with their types."""
 
-    def arrays(self, names: Container[str] | None = None) -> Iterator[tuple[str, Array]]:
-        """Yield the job's tensors, or some of them, as a checkpoint stores them. They may be views."""
+    def copies(self, room: Room, names: Container[str] | None = None) -> Params:
+        """Return the job's tensors, or some of them, as a checkpoint stores them."""
 
     def converted(self, saved: Params) -> Params:
         """Return the job's tensors from a saved model."""
@@ -118,9 +118,9 @@ class ArrayModel:
         """Return none."""
         return {}
 
-    def arrays(self, names: Container[str] | None = None) -> Iterator[tuple[str, Array]]:
-        """Yield the arrays."""
-        return ((name, array) for name, array in self._current().items() if names is None or name in names)
+    def copies(self, room: Room, names: Container[str] | None = None) -> Params:
+        """Return copies of the arrays."""
+        return {name: room.copy(array) for name, array in self._current().items() if names is None or name in names}
 
     def converted(self, saved: Params) -> Params:
         """Return a saved model as it is."""
@@ -130,12 +130,14 @@ class ArrayModel:
     def training(self, params: Params, config: WatchedConfig, room: Room) -> Iterator[Finish]:
         """Load the job's model for a training."""
 
-        def finish() -> Change:
+        def finish(has_examples: bool) -> Change:  # noqa: FBT001 - its one argument
+            if not has_examples:
+                return Change()
             if not config.has_told_mu and config.proximal_mu:
                 raise _MisuseError("strategy is FedProx; add epoch.config.proximal_mu * (w - w_start) to each gradient")
             trained = self._current()
             check_shapes(trained, params, "the script has changed the arrays of its model")
-            delta = _empty_delta(trained, params, room)
+            delta = empty_delta(trained, params, room)
             for (name, before), out in zip(params.items(), delta.values(), strict=True):
                 np.subtract(trained[name], before, out)
             if (lost := self._lost_name()) and not any(array.any() for array in delta.values()):
@@ -177,7 +179,7 @@ class ArrayModel:
                 self._arrays[name] = values.copy()
 
 
-def _empty_delta(trained: Params, params: Params, room: Room) -> Params:
+def empty_delta(trained: Params, params: Params, room: Room) -> Params:
     """Return the arrays for the difference of two models, in the order of ``params``; packed if the types allow it."""
     packed = as_packed(params)
     if packed and {array.dtype for array in trained.values()} == {packed.vector.dtype}:

@@ -5,9 +5,9 @@ tensor with several names is in the job's model once; its further names are *ali
 """
 
 import sys
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import torch
 
@@ -17,15 +17,15 @@ from fedjob_client._scripts.messages import Change, Launch, ModelFacts
 from fedjob_client.errors import ArchitectureError, ScriptFaultError, TrainerError, _MisuseError
 from fedjob_client.script._carried import Carried
 from fedjob_client.script._model import Finish, Sharing
-from fedjob_client.script._optimizers import parameters_of
 from fedjob_client.script._placement import fix_order_of_sums, gpu_problem
 from fedjob_client.script._pretrained_files import with_files
 from fedjob_client.script._schedules import slowed
-from fedjob_client.script._watch.census import Census, take_census
+from fedjob_client.script._sharding import check_sharding
+from fedjob_client.script._watch.census import Census, reshard
 from fedjob_client.script._watch.copies import CopyWatch
 from fedjob_client.script._watch.evaluations import EvaluationWatch
 from fedjob_client.script._watch.passes import PassWatch
-from fedjob_client.script._wrappers import unwrapped
+from fedjob_client.script._watch.samples import sample
 from fedjob_client.torch import _blocks as blocks
 from fedjob_client.torch import _state_dict as state_dict
 from fedjob_client.torch import _tensor_roles as roles
@@ -74,14 +74,22 @@ def _in_script_words() -> Iterator[None]:
         raise
 
 
-class ModuleModel:
-    """A `ScriptModel` for a module. The arguments are those of ``script.rounds``."""
+class Start(NamedTuple):
+    """The model with which a training has begun."""
 
-    def __init__(self, module: Any, keep: Sequence[Any], sharing: Sharing, launch: Launch) -> None:
+    sample: Callable[[str], Array]
+    """Returns some values of a tensor."""
+    delta: Callable[[Mapping[str, Any], Room], Params]
+    """Returns the update that leads from it to the trained tensors."""
+
+
+class ModuleModel:
+    """A `ScriptModel` for a module without its wrappers, which each rank holds whole and loads for itself."""
+
+    def __init__(self, module: Any, keep: Sequence[Any], sharing: Sharing, launch: Launch, census: Census) -> None:
         require(Feature.TRAINER)
-        module = unwrapped(module)
-        census = take_census()
-        _check_whole(module, census)
+        check_sharding(module, census)
+        self._fsdp_modules = census.fsdp_modules
         self._module = module
         self._launch = launch
         self._shared = sharing.shared or ("trainable" if _has_adapter(module) else "all")
@@ -156,15 +164,14 @@ class ModuleModel:
         halves = halves_of(tensors_of(self._module))  # a pass without examples may have removed some
         return {name: halves[key] for name, key in self._keys.items() if key in halves}
 
-    def arrays(self, names: Container[str] | None = None) -> Iterator[tuple[str, Array]]:
-        """Yield the tensors as arrays."""
-        return ((name, as_array(value)) for name, value in self._tensors().items() if names is None or name in names)
+    def copies(self, room: Room, names: Container[str] | None = None) -> Params:
+        """Return copies of the tensors."""
+        tensors = self._tensors().items()
+        return {name: room.copy(as_array(value)) for name, value in tensors if names is None or name in names}
 
     def converted(self, saved: Params) -> Params:
         """Return the job's tensors from a state dict."""
-        with _in_script_words():
-            params = state_dict.converted(self._module, self._entries, saved)
-        return {name: array for name, array in params.items() if name not in self._aliases}
+        return self._converted(saved)
 
     def load(self, params: Params) -> None:
         """Set some of the job's tensors."""
@@ -178,16 +185,19 @@ class ModuleModel:
                 "the adapter would lack the embeddings of tokens that the script has added; train them with PEFT's "
                 "modules_to_save or trainable_token_indices, or name them in also_shared"
             )
+        torch.backends.cudnn.benchmark = False  # it chooses kernels by their timing, so differently in each process
         tensors = self._tensors()
-        packed = self._load(tensors, params)
-        start = TensorSnapshot(tensors, params, is_only_copied=True, packed=packed)
+        start = self._start(tensors, params, config)
         shared = {name: value for name, value in tensors.items() if name not in self._local}
         has_finished = False
         needs_term = bool(config.proximal_mu)
         factor = object.__getattribute__(config, "rate_factor")  # this must not count as the script's read
 
-        def finish() -> Change:
+        def finish(has_examples: bool) -> Change:  # noqa: FBT001 - its one argument
             nonlocal has_finished
+            reshard(self._fsdp_modules)
+            if not self._agreed(has_examples=has_examples):
+                return Change()
             has_finished = True
             if needs_term and not term.was_added:
                 raise _MisuseError("strategy is FedProx, but no optimizer of torch.optim stepped the model; use one")
@@ -197,7 +207,7 @@ class ModuleModel:
                 self._check_tensors(state)
                 watch.close()
                 self.carried.drop_used_gradients()  # frees memory for the difference
-                delta, _ = start.changes(self._tensors(state), room.empty)
+                delta = start.delta(self._tensors(state), room)
                 step_sizes = term.corrected.sizes() if term.corrected else None
             return Change(delta=delta, step_sizes=step_sizes, checksum=self._checksum())
 
@@ -211,7 +221,7 @@ class ModuleModel:
         ):
             watch.enter_context(self.carried.watching_steps())
             self._stepped_on = watch.enter_context(devices_of_steps(self._module))
-            watch.enter_context(self._passes.watching(tensors, params, self.carried.notes))
+            watch.enter_context(self._passes.watching(tensors, start.sample, self.carried.notes))
             if self._copies and config.round == 1:
                 copies.enter_context(self._copies.watching(tensors))
             # The hooks add these. A script that would add them too must not see them.
@@ -224,29 +234,53 @@ class ModuleModel:
     @contextmanager
     def evaluating(self, params: Params) -> Iterator[None]:
         """Load the job's model, in evaluation mode and without gradients."""
+        torch.backends.cudnn.benchmark = False
         tensors = self._tensors()
         self._load(tensors, params)
         self._module.eval()
         with reproducible(), torch.no_grad(), self._evaluations.watching(tensors):
             yield
+        reshard(self._fsdp_modules)
 
     def _tensors(self, state: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Return the shared and local tensors, by their names in the job. ``state`` saves taking the state dict."""
         tensors = tensors_of(self._module, state)
         return {name: tensors[key] for name, key in self._keys.items()}
 
+    def _converted(self, saved: Params, read: Callable[[str], Any] | None = None) -> Params:
+        with _in_script_words():
+            params = state_dict.converted(self._module, self._entries, saved, read)
+        return {name: array for name, array in params.items() if name not in self._aliases}
+
+    def _start(self, tensors: Mapping[str, Any], params: Params, config: WatchedConfig) -> Start:  # noqa: ARG002 - for subclasses
+        """Load the job's model for a training."""
+        snapshot = TensorSnapshot(tensors, params, is_only_copied=True, packed=self._load(tensors, params))
+        return Start(
+            sample=lambda name: sample(params[name]),
+            delta=lambda trained, room: snapshot.changes(trained, room.empty)[0],
+        )
+
     def _load(self, tensors: Mapping[str, Any], params: Params) -> PackedArrays | None:
         """Begin a step with the job's model, and return that if it was loaded in blocks."""
-        torch.backends.cudnn.benchmark = False  # it chooses kernels by their timing, so differently in each process
         if packed := packed_for(tensors, params):
             blocks.load(tensors, packed)
             return packed
+        self._check_fit(tensors, params)
+        _copy_into(tensors, params)
+        self._load_extra_state(tensors)
+        return None
+
+    def _check_fit(self, tensors: Mapping[str, Any], params: Params) -> None:
         shapes = {name: stored_view(value) for name, value in tensors.items()}
         check_shapes(params, shapes, "the job's model does not fit the script's")
-        _copy_into(tensors, params)
+
+    def _load_extra_state(self, tensors: Mapping[str, Any]) -> None:
         if extra := {name: value for name, value in tensors.items() if name.endswith("_extra_state")}:
             self._module.load_state_dict(extra, strict=False)  # get_extra_state may have returned a copy
-        return None
+
+    def _agreed(self, *, has_examples: bool) -> bool:
+        """Return whether this rank has to compute an update."""
+        return has_examples
 
     def _presets(self) -> Iterator[str]:
         """Yield the shared tensors that a script may have computed from its data, such as the weights of classes."""
@@ -298,22 +332,6 @@ def _can_be_exported(description: ModelDescription, entries: Sequence[roles.Entr
 
 def _has_adapter(module: Any) -> bool:
     return "peft" in sys.modules and any(hasattr(layer, "peft_config") for layer in module.modules())
-
-
-def _check_whole(module: Any, census: Census) -> None:
-    """Refuse shards in a module, and objects outside it that hold its weights or its optimizer's state in shards."""
-    own = set(map(id, module.parameters()))
-    found = [type(item).__name__ for item in module.parameters() if type(item).__name__ in ("DTensor", "FlatParameter")]
-    found += ["DeepSpeed" for item in module.parameters() if hasattr(item, "ds_id")]  # also before its engine exists
-    for name, item in census.sharders:
-        parameters = item.parameters() if isinstance(item, torch.nn.Module) else parameters_of(item)
-        if not own.isdisjoint(map(id, parameters)):
-            found.append(name)
-    if found:
-        raise _MisuseError(
-            f"{found[-1]} divides the model or its optimizer among processes, so script.rounds cannot load the global "
-            "model; use DistributedDataParallel with a plain optimizer"
-        )
 
 
 def _lacks_new_tokens(module: Any, trained: Iterable[Any]) -> bool:

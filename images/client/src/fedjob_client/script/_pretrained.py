@@ -8,6 +8,7 @@ import sys
 from typing import Any, Final
 
 from fedjob_client._reproducibility.library_seeds import _instances
+from fedjob_client._shards import gathered, is_dtensor
 from fedjob_client.errors import _MisuseError
 from fedjob_client.script._wrappers import unwrapped
 
@@ -27,7 +28,12 @@ def save_pretrained(model: Any, folder: str) -> None:
         raise _MisuseError(
             f"the script's model is a {type(model).__name__}, not one of transformers; use another format"
         )
-    model.save_pretrained(folder)
+    if any(map(is_dtensor, model.parameters())):  # the one process has all shards
+        whole = {id(value): gathered(value) for value in model.parameters()}
+        state = {key: whole.get(id(value), value) for key, value in model.state_dict(keep_vars=True).items()}
+        model.save_pretrained(folder, state_dict=state)
+    else:
+        model.save_pretrained(folder)
     for processor in find_processors():
         processor.save_pretrained(folder)
 

@@ -11,6 +11,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial, wraps
 from typing import Any, Final
 
+from fedjob_client._shards import gathered, is_dtensor
 from fedjob_client.errors import ScriptFaultError
 from fedjob_client.randomness import _after_import
 from fedjob_client.script._watch.samples import REFERENCE
@@ -61,6 +62,8 @@ class Reference:
         if trainer.ref_model is not None:
             self.values = trainer.accelerator.unwrap_model(trainer.ref_model).state_dict(keep_vars=True)
             _mark(self.values, is_reference=True)
+        elif any(map(is_dtensor, self._model.parameters())):
+            raise ScriptFaultError(f"a sharded adapter cannot be its own reference; pass a ref_model, {_LOAD_IT}")
         else:
             self.values = {
                 name: value.detach().clone() for name, value in self._model.named_parameters() if value.requires_grad
@@ -75,7 +78,7 @@ class Reference:
             raise ScriptFaultError(f"{problem}; remove it, {_LOAD_IT}")
         state = self._model.state_dict()
         for name, value in self.values.items():
-            value.detach().copy_(state[name])
+            value.detach().copy_(state[name] if is_dtensor(value) else gathered(state[name]))
 
     @contextmanager
     def _swapped_in(self) -> Iterator[None]:

@@ -22,7 +22,7 @@ from fedjob_client._remote.shared_memory import Room
 from fedjob_client._remote.stacks import script_frames
 from fedjob_client._reproducibility import nondeterminism
 from fedjob_client._reproducibility.library_seeds import seed_libraries
-from fedjob_client._scripts.messages import Change, Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
+from fedjob_client._scripts.messages import Initialize, Observed, Ready, SavePretrained, StepRequest, StepResult
 from fedjob_client._scripts.step_pipe import PipedMeter
 from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.randomness import privacy_source, secret_noise, seed_training
@@ -61,7 +61,7 @@ def job_rounds(model: Any, keep: Sequence[Any], declared: Declared, sharing: Sha
         if reference:
             sharing = sharing._replace(independent=[*sharing.independent, reference.values])
         shared_model = _model_of(model, keep, declared, sharing)
-        kept = KeptObjects(keep, shared_model.device(), shared_model.carried)
+        kept = KeptObjects(keep, shared_model.device(), shared_model.carried, launch().tensor_folder)
         yield from _Session(shared_model, kept, declared, reference).rounds(partial(save_pretrained, model))
     except GeneratorExit:  # after a break, but also while an exception leaves the loop
         link().left_at = script_frames(traceback.extract_stack())
@@ -79,14 +79,16 @@ def _claim_loop() -> None:
 def _model_of(model: Any, keep: Sequence[Any], declared: Declared, sharing: Sharing) -> ScriptModel:
     torch = sys.modules.get("torch")
     if torch and isinstance(model, torch.nn.Module):
-        from fedjob_client.script._module import ModuleModel  # noqa: PLC0415 - needs PyTorch
+        from fedjob_client.script._distributed import module_model  # noqa: PLC0415 - needs PyTorch
 
-        return ModuleModel(model, keep, sharing, launch())
+        return module_model(model, keep, sharing, launch())
     if not isinstance(model, MutableMapping):
         raise _MisuseError(
             f"script.rounds got a {type(model).__name__} as the model; pass a torch.nn.Module, several in a "
             "torch.nn.ModuleDict, or a dict of NumPy arrays"
         )
+    if launch().nodes > 1:
+        raise _MisuseError("script.rounds got a dict of arrays, but several nodes need a torch.nn.Module; remove nodes")
     if sharing.shared not in (None, "all"):
         raise _MisuseError("script.rounds shares all arrays of a dict; remove shared")
     return ArrayModel(model, sharing, declared.lost_name)
@@ -123,7 +125,9 @@ class _Session:
         if reference and (description := self._facts.description):
             self._facts = replace(self._facts, description=description.model_copy(update={"is_reference": True}))
         needed = None if self._facts.keeps_initial else frozenset(self._facts.presets)
-        self._first = {} if self._rank else {name: array.copy() for name, array in model.arrays(needed)}
+        self._is_idle = bool(self._rank) and not self._facts.is_distributed
+        """True if this rank has no part in reading the model."""
+        self._first = {} if self._is_idle else model.copies(Room(None), needed)
         """The model before the first round; of a large one, only the presets."""
         self._has_trained = False
         self._may_probe = launch().ranks is None  # ranks would have to agree on each further evaluation
@@ -149,10 +153,10 @@ class _Session:
             link().send(None)
             return
         if isinstance(request, Initialize):
-            link().send({} if self._rank else self._initial(request))
+            link().send({} if self._is_idle else self._initial(request))
             return
         link().round = request.round
-        if self._reference and request.reference:  # personal layers still have their first values
+        if self._reference and request.reference is not None:  # personal layers still have their first values
             self._model.load(request.reference)
             self._reference.take()
         if self._client.column_order:
@@ -164,6 +168,7 @@ class _Session:
         if request.training is None:
             result = self._evaluation(request)
         else:
+            self._kept.begin(request.round, request.tensor_files)
             meter = PipedMeter(descriptor=launch().step_pipe)
             config = TrainConfig.model_construct(**request.training, on_epoch=meter.on_epoch)
             yield from self._rehearsal(request, config)
@@ -184,8 +189,9 @@ class _Session:
         if request.saved is not None:
             return self._model.converted(request.saved)
         room = Room(request.room)
-        arrays = self._first.items() if self._facts.keeps_initial else self._model.arrays()
-        return {name: room.copy(array) for name, array in arrays}
+        if not self._facts.keeps_initial:
+            return self._model.copies(room)
+        return {name: room.copy(array) for name, array in self._first.items()}
 
     def _rehearsal(self, request: StepRequest, config: TrainConfig) -> Iterator[Round]:
         """At a client that joins late, run a pass only to see how it steps the schedules."""
@@ -215,7 +221,7 @@ class _Session:
                     "loop's variable in every pass, also before a continue"
                 )
             num_examples, metrics = figures or (0, {})
-            change = finish() if figures is None or num_examples else Change()
+            change = finish(figures is None or num_examples > 0)
         is_slowed = self._model.is_watched or not reads_of(config).isdisjoint(RATE_SETTINGS)
         if given.rate_factor < 1 and num_examples and not is_slowed:
             raise ScriptFaultError(faults.RATE_NOT_LOWERED)

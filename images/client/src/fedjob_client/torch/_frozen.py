@@ -16,6 +16,7 @@ from typing import Any, Final
 import numpy as np
 import torch
 
+from fedjob_client._shards import gathered, is_dtensor, shard_of
 from fedjob_client.torch._tensor_roles import Entry, Fate
 from fedjob_client.torch._tensors import is_dense
 from fedjob_protocol._records.model_signature import SKETCH_SIZE, FrozenSketch, hashed
@@ -45,7 +46,8 @@ def is_of_layer(model: Any, key: str, value: Any) -> bool:
 
 def is_readable(value: Any) -> bool:
     """Return whether a parameter holds plain real numbers, and is neither quantised nor offloaded."""
-    return type(value) is torch.nn.Parameter and value.dtype in READABLE and is_dense(value)
+    is_usual = type(shard_of(value)) is torch.Tensor if is_dtensor(value) else type(value) is torch.nn.Parameter
+    return is_usual and value.dtype in READABLE and is_dense(value)
 
 
 def sketch_of(model: Any, entries: Sequence[Entry]) -> FrozenSketch | None:
@@ -55,7 +57,7 @@ def sketch_of(model: Any, entries: Sequence[Entry]) -> FrozenSketch | None:
     if not readable:
         return None
     types = {value.dtype for value in readable}
-    sums = np.sum([_sums(value.detach(), position) for position, value in enumerate(readable)], axis=0)
+    sums = np.sum([_sums(gathered(value).detach(), position) for position, value in enumerate(readable)], axis=0)
     return FrozenSketch(
         layout=hashed(repr([tuple(value.shape) for value in readable]), 16),
         tensors=len(readable),

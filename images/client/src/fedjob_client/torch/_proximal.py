@@ -15,6 +15,7 @@ import torch
 from torch.optim.optimizer import register_optimizer_step_post_hook, register_optimizer_step_pre_hook
 
 from fedjob_client._instrumentation.step_meter import meter_of
+from fedjob_client._shards import shard_of
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._corrected_steps import CorrectedSteps
 from fedjob_client.torch._internals import is_compiling
@@ -95,7 +96,7 @@ class ProximalTerm:
         if parameter.grad is not None:
             term = distance.to_sparse(parameter.grad.sparse_dim()) if parameter.grad.is_sparse else distance
             parameter.grad.add_(term, alpha=self._mu)
-        elif distance.any():  # the batch did not use it, but the term does
+        elif shard_of(distance).any():  # the batch did not use it, but the term does
             is_sparse = isinstance(optimizer, torch.optim.SparseAdam)
             parameter.grad = self._mu * (distance.to_sparse(1) if is_sparse else distance)
 

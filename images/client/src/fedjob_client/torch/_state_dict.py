@@ -7,7 +7,7 @@ constant or unread (BatchNorm's counter).
 """
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
 import numpy as np
@@ -80,13 +80,18 @@ def _set_as_list(value: object) -> list[Any]:
     return sorted(value)
 
 
-def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) -> Params:
+def converted(
+    model: Any, entries: Sequence[Entry], saved: Mapping[str, Array], read: Callable[[str], Any] | None = None
+) -> Params:
     """Return the job's tensors among those of a saved state dict, and any that the module does not know.
+
+    ``read`` returns a whole tensor by its key, if the module has only a shard of it.
 
     Raises:
         ArchitectureError: A constant differs. Each client creates its own, so the saved values would be ignored.
     """
     tensors = tensors_of(model)
+    read = read or tensors.__getitem__
     known = {name: entry for entry in entries for name in (entry.key, entry.name)}
     for prefix in WRAPPERS:
         if all(name.startswith(prefix) and name not in known for name in saved):
@@ -99,10 +104,10 @@ def converted(model: Any, entries: Sequence[Entry], saved: Mapping[str, Array]) 
         array = saved.get(entry.name, by_identity.get(id(value)))
         if array is None:
             if entry.is_trained and not entry.is_required:  # the module's own value fills in
-                params[entry.name] = to_array(value)
+                params[entry.name] = to_array(read(entry.key))
         elif entry.is_trained:
             params[entry.name] = array
-        elif entry.fate is Fate.CONSTANT and not _is_same(array, value):
+        elif entry.fate is Fate.CONSTANT and not _is_same(array, read(entry.key)):
             raise ArchitectureError(
                 f"the checkpoint of model.initFrom has other values of {entry.key} than the module, where it is "
                 "constant; load them in make_model, or name the tensor in the trainer's also_shared"

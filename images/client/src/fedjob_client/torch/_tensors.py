@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import torch
 
+from fedjob_client._shards import gathered, shard_of
 from fedjob_client.trainer import Array
 from fedjob_protocol._numerics.state_dict import as_floats, as_type
 from fedjob_protocol._numerics.tensors import DType, half_type
@@ -62,6 +63,7 @@ def is_dense(value: Any) -> bool:
 
 def is_finite(value: Any) -> bool:
     """Return whether a dense tensor has neither infinity nor NaN."""
+    value = shard_of(value)
     if value.element_size() == 1:  # isfinite does not support all types of float8
         value = value.float()
     return bool(torch.isfinite(value).all())
@@ -75,7 +77,7 @@ def to_numpy(value: Any) -> Array:
         kind = torch.complex64
     else:
         kind = value.dtype
-    array: Array = value.detach().to("cpu", kind, copy=True).contiguous().numpy()
+    array: Array = gathered(value).detach().to("cpu", kind, copy=True).contiguous().numpy()
     return array
 
 
@@ -94,7 +96,7 @@ def as_array(value: Any) -> Array:
 
 def stored_bytes(value: Any) -> int:
     """Return the size of a tensor in a checkpoint."""
-    return int(to_array(value.new_empty(1)).nbytes * value.numel())
+    return int(to_array(shard_of(value).new_empty(1)).nbytes * value.numel())
 
 
 def is_plain(value: Any) -> bool:
@@ -105,12 +107,13 @@ def is_plain(value: Any) -> bool:
 def halves_of(tensors: Mapping[str, Any]) -> dict[str, str]:
     """Return the tensors in bfloat16 or float16, each with the name of its type in a file."""
     names = {kind: dtype.value for dtype, kind in HALF_TYPES.items()}
-    return {name: names[value.dtype] for name, value in tensors.items() if value.dtype in names and is_plain(value)}
+    halves = {name: value for name, value in tensors.items() if value.dtype in names}
+    return {name: names[value.dtype] for name, value in halves.items() if is_plain(shard_of(value))}
 
 
 def type_name(value: Any) -> str | None:
     """Return NumPy's name for the type of a tensor; ``None`` for real numbers."""
-    return None if value.is_floating_point() else to_numpy(value.new_empty(0)).dtype.name
+    return None if value.is_floating_point() else to_numpy(shard_of(value).new_empty(0)).dtype.name
 
 
 def stored_view(value: Any) -> Any:
@@ -150,7 +153,7 @@ class Fingerprint(NamedTuple):
 
 def fingerprint(value: Any) -> Fingerprint:
     """Return a checksum of the values. PyTorch's own counter of writes would miss those through ``.data``."""
-    plain = value.detach()
+    plain = shard_of(value).detach()
     if plain.layout != torch.strided:
         plain = plain.to_sparse().coalesce().values()
     try:

@@ -7,6 +7,8 @@ from typing import Any
 
 import torch
 
+from fedjob_client._shards import shard_of
+
 
 class WeightProbe:
     """Reads the first value of the last parameter that has a gradient, which usually belongs to the output."""
@@ -19,7 +21,7 @@ class WeightProbe:
         if self._parameter is None:
             parameters = [parameter for group in optimizer.param_groups for parameter in group["params"]]
             self._parameter = next(filter(_is_readable, reversed(parameters)), None)
-        parameter = self._parameter
+        parameter = shard_of(self._parameter)
         if parameter is None or not parameter.numel():
             return None
         if parameter.is_cuda and torch.cuda.is_current_stream_capturing():  # the copy would not run
@@ -29,7 +31,7 @@ class WeightProbe:
 
 
 def _is_readable(parameter: Any) -> bool:
-    if type(parameter) not in (torch.Tensor, torch.nn.Parameter) or parameter.grad is None:
+    if type(shard_of(parameter)) not in (torch.Tensor, torch.nn.Parameter) or parameter.grad is None:
         return False
     is_plain = parameter.is_floating_point() and parameter.layout == torch.strided
     return is_plain and parameter.device.type in ("cpu", "cuda", "mps")

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from fedjob_client.errors import _MisuseError
 
-SHARDS: Final = "divides the model among processes; remove it, and use torchrunProcesses for data-parallel training"
+SHARDS: Final = "divides the model in a way that no job supports; remove it, or use FSDP2"
 RESUMES: Final = "would resume one client alone; remove it, since a job resumes by itself"
 STOPS: Final = "would stop one client while the job goes on; remove it, and set spec.stop in the manifest"
 SEARCHES: Final = "repeats the training with other settings; run it without a job, and set the result in the script"
@@ -15,6 +15,8 @@ REPLACES: Final = "would replace the global model with weights of its own; remov
 RESHAPES: Final = "changes which weights are trained, which is fixed in a job; freeze or prune them before the training"
 UNKEPT: Final = "has state that a restart would lose; remove it"
 
+MODEL_PARALLEL: Final = ("tp_size", "cp_size", "sp_size", "ep_size", "pp_size")
+"""The numbers of ranks in the layouts of accelerate and transformers that do not just divide the data."""
 LIGHTNING_CALLBACKS: Final = {
     "BaseFinetuning": RESHAPES,
     "BatchSizeFinder": SEARCHES,
@@ -41,13 +43,15 @@ def of_transformers(library: ModuleType, trainer: Any, checkpoint: Any, trial: A
     """Yield the problems of a trainer of transformers or TRL, and of the arguments of its ``train``."""
     args = trainer.args
     callbacks = trainer.callback_handler.callbacks
-    is_sharded = args.parallelism_config or getattr(trainer, "is_distributed_loading_by_transformers", False)
+    fsdp_version = getattr(getattr(trainer.accelerator.state, "fsdp_plugin", None), "fsdp_version", None)
+    layouts = (args.parallelism_config, getattr(getattr(trainer.model, "config", None), "distributed_config", None))
+    is_model_parallel = any((getattr(layout, size, 1) or 1) > 1 for layout in layouts for size in MODEL_PARALLEL)
     # GRPO and RLOO hold their completions in memory for this many batches.
     batches_per_generation = (getattr(args, "steps_per_generation", None) or 1) * getattr(args, "num_iterations", 1)
     found = {
         f"DeepSpeed {SHARDS}": trainer.is_deepspeed_enabled,
-        f"FSDP {SHARDS}": trainer.is_fsdp_enabled or args.fsdp,
-        f"tensor or context parallelism {SHARDS}": is_sharded,
+        f"FSDP 1 {SHARDS}": trainer.is_fsdp_enabled and fsdp_version != 2,
+        f"tensor, context, expert or pipeline parallelism {SHARDS}": is_model_parallel,
         f"resume_from_checkpoint {RESUMES}": checkpoint,
         f"enable_jit_checkpoint {RESUMES}": args.enable_jit_checkpoint,
         f"EarlyStoppingCallback {STOPS}": any(isinstance(each, library.EarlyStoppingCallback) for each in callbacks),
@@ -74,14 +78,14 @@ def of_lightning_strategy(library: ModuleType, trainer: Any) -> Iterator[str]:
     """Yield the problems that have to be found before ``fit`` starts processes."""
     strategy = trainer.strategy
     kinds = library.strategies
-    is_replicated = isinstance(strategy, kinds.SingleDeviceStrategy | kinds.DDPStrategy)
-    if not is_replicated or isinstance(strategy, kinds.DeepSpeedStrategy):
+    is_known = isinstance(strategy, kinds.SingleDeviceStrategy | kinds.DDPStrategy | kinds.ModelParallelStrategy)
+    if not is_known or isinstance(strategy, kinds.DeepSpeedStrategy):
         yield f"{type(strategy).__name__} {SHARDS}"
     elif isinstance(strategy.launcher, kinds.launchers._MultiProcessingLauncher):  # noqa: SLF001 - it has no other mark
         yield "the strategy spawns or forks processes; use strategy='ddp', and set the group's torchrunProcesses"
     else:
         processes = trainer.num_devices * trainer.num_nodes
-        yield from _of_processes(processes, "give devices and the group's torchrunProcesses the same value")
+        yield from _of_processes(processes, "set devices to the group's torchrunProcesses, and num_nodes to its nodes")
 
 
 def of_lightning(library: ModuleType, trainer: Any) -> Iterator[str]:

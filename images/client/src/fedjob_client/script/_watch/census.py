@@ -10,14 +10,13 @@ from fedjob_client.script._optimizers import attributes_of
 
 SHARDING: Final = {
     "DeepSpeedEngine": "DeepSpeed",
-    "FullyShardedDataParallel": "FSDP",
-    "FSDPModule": "FSDP",
+    "FullyShardedDataParallel": "FullyShardedDataParallel (FSDP 1)",
     "ZeroRedundancyOptimizer": "ZeroRedundancyOptimizer",
     "ShardedDataParallel": "FairScale",
     "OSS": "FairScale",
     "DistributedFusedAdam": "DistributedFusedAdam",
 }
-"""Classes that divide a model's weights or its optimizer's state among processes, with the names that users know."""
+"""Classes that divide a model or its optimizer's state in an unsupported way, with the names that users know."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +30,8 @@ class Census:
     """Objects with the methods ``step`` and ``state_dict`` that hold an optimizer, as also timm's do."""
     sharders: list[tuple[str, Any]]
     """The objects of the classes in `SHARDING`, each after its name."""
+    fsdp_modules: list[Any]
+    """The modules that ``fully_shard`` has changed."""
 
 
 def take_census() -> Census:
@@ -43,15 +44,33 @@ def take_census() -> Census:
     sharding = {
         key: name for key, kind in kinds.items() for base in kind.__mro__ if (name := SHARDING.get(base.__name__))
     }
+    of_fsdp = {key for key, kind in kinds.items() if any(base.__name__ == "FSDPModule" for base in kind.__mro__)}
+    fsdp_modules = [item for item in objects if id(type(item)) in of_fsdp]
+    reshard(fsdp_modules)
     steppers = [item for item in objects if id(type(item)) in stepping]
     tensors = [item for item in objects if id(type(item)) in of_tensors]
+    if fsdp_modules:
+        tensors = [item for item in tensors if not _is_freed(item)]
     return Census(
         tensors=tensors,
         parameters=[item for item in tensors if issubclass(type(item), torch.nn.Parameter)],
         optimizers=[item for item in steppers if _is_optimizer(item) and "param_groups" in attributes_of(item)],
         schedules=[item for item in steppers if _is_schedule(item)],
         sharders=[(sharding[id(type(item))], item) for item in objects if id(type(item)) in sharding],
+        fsdp_modules=fsdp_modules,
     )
+
+
+def reshard(fsdp_modules: list[Any]) -> None:
+    """Give modules their sharded parameters back. After a forward pass, they may hold whole ones."""
+    for module in fsdp_modules:
+        module.reshard()
+
+
+def _is_freed(tensor: Any) -> bool:
+    """Return whether FSDP has taken a tensor's memory until the next call. Reading it would crash the process."""
+    is_dense = type(tensor) in (torch.Tensor, torch.nn.Parameter) and tensor.layout == torch.strided
+    return is_dense and not tensor.untyped_storage().nbytes()
 
 
 def _has_method(kind: type, name: str) -> bool:

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from fedjob_client._shards import shard_of
 from fedjob_client.errors import ScriptFaultError
 from fedjob_client.script._watch import faults
 from fedjob_client.script._watch.census import Census
@@ -44,7 +45,7 @@ class CopyWatch:
         for reference, name, own in self._copies:
             item = reference()
             if item is not None and not np.array_equal(own, sample(tensors[name])):
-                stale[memory_of(item)] = name, item.untyped_storage()  # holding it prevents reuse
+                stale[memory_of(item)] = name, shard_of(item).untyped_storage()  # holding it prevents reuse
         return _Reads(stale) if stale else nullcontext()
 
 

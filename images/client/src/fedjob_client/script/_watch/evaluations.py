@@ -15,6 +15,7 @@ import torch
 from torch.nn.modules.module import register_module_forward_pre_hook
 from torch.utils.weak import WeakIdKeyDictionary
 
+from fedjob_client._shards import is_dtensor
 from fedjob_client.errors import ScriptFaultError
 from fedjob_client.script._watch import faults
 from fedjob_client.script._watch.census import Census
@@ -75,14 +76,14 @@ class EvaluationWatch:
             self._handle.hooks_dict_ref()[self._handle.id] = self._hook
             yield
 
-    def _sentinels(self, tensors: Mapping[str, Any]) -> dict[int, tuple[str, Any]]:
-        """Return a sample of one trained parameter for each layer that has any, with its name in the layer."""
+    def _sentinels(self, tensors: Mapping[str, Any]) -> dict[int, tuple[str, Any, Any]]:
+        """Return name, parameter and sample of one trained parameter for each layer that has any."""
         trained = {id(value) for value in tensors.values() if value.requires_grad and is_weight(value)}
         sentinels = {}
         for layer in self._module.modules():
             for name, value in layer.named_parameters(recurse=False):
                 if id(value) in trained and id(layer) not in sentinels:
-                    sentinels[id(layer)] = name, torch.from_numpy(sample(value))
+                    sentinels[id(layer)] = name, value, torch.from_numpy(sample(value))
         return sentinels
 
     def _before_call(self, module: Any, *_: Any) -> None:
@@ -106,8 +107,9 @@ class EvaluationWatch:
             self._compared.add(id(layer))
         if id(layer) not in self._compared:
             return
-        name, loaded = self._loaded[id(layer)]
-        value: Any = getattr(layer, name, None)
+        name, parameter, loaded = self._loaded[id(layer)]
+        # During a call, FSDP gives a layer the whole of what the shards hold.
+        value: Any = parameter if is_dtensor(parameter) else getattr(layer, name, None)
         if not is_weight(value) or getattr(value, REFERENCE, False):
             return
         now = sample(value)

@@ -6,7 +6,7 @@ weights as the last pass has got and left them. With one client nothing is lost,
 """
 
 import weakref
-from collections.abc import Iterator, Mapping, MutableMapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ from fedjob_client.script._watch import faults
 from fedjob_client.script._watch.census import Census
 from fedjob_client.script._watch.samples import Lookup, distance, is_near, is_weight, sample
 from fedjob_client.torch._internals import is_compiling
-from fedjob_client.trainer import Array, Params
+from fedjob_client.trainer import Array
 
 WATCHED: Final = 4
 """The number of weights, the largest, that are followed from one pass to the next."""
@@ -51,8 +51,10 @@ class PassWatch:
         """True once an optimizer of PyTorch has stepped in a pass."""
 
     @contextmanager
-    def watching(self, tensors: Mapping[str, Any], params: Params, notes: MutableMapping[str, Any]) -> Iterator[None]:
-        """Watch one pass. ``tensors`` have just been loaded from ``params``, and ``notes`` last until the next.
+    def watching(
+        self, tensors: Mapping[str, Any], start: Callable[[str], Array], notes: MutableMapping[str, Any]
+    ) -> Iterator[None]:
+        """Watch one pass. ``start`` samples what ``tensors`` have just got, and ``notes`` last until the next.
 
         Raises:
             ScriptFaultError: The pass has trained something other than the job's model.
@@ -79,13 +81,13 @@ class PassWatch:
                 names[id(item)] = self._working_copies[id(item)] = name
                 continue
             # A copy gets gradients without being trained if the loss compares the model with it, as in MOON.
-            is_compared = id(item) not in stepped and (id(item) in self._copies or _is_among(item, params))
+            is_compared = id(item) not in stepped and (id(item) in self._copies or _is_among(item, tensors, start))
             if not is_compared and id(item) not in first_steps.refreshed:
                 raise ScriptFaultError(faults.TRAINED_OUTSIDE, f"one has the shape {list(item.shape)}")
         trained = [name for key, name in names.items() if key in stepped and is_weight(tensors[name])]
         notes.clear()
         for name in sorted(trained, key=lambda name: -tensors[name].numel())[:WATCHED]:
-            notes[name] = sample(params[name]), sample(tensors[name])
+            notes[name] = start(name), sample(tensors[name])
 
 
 class _FirstSteps:
@@ -181,6 +183,7 @@ class _FirstSteps:
         return tensors
 
 
-def _is_among(value: Any, params: Params) -> bool:
+def _is_among(value: Any, tensors: Mapping[str, Any], start: Callable[[str], Array]) -> bool:
     values = sample(value)
-    return any(array.shape == value.shape and np.array_equal(sample(array), values) for array in params.values())
+    alike = (name for name, own in tensors.items() if own.shape == value.shape and is_weight(own))
+    return any(np.array_equal(start(name), values) for name in alike)

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from fedjob_client._shards import shard_of
 from fedjob_client.trainer import Array
 from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._numerics.tensors import half_type
@@ -20,9 +21,10 @@ REFERENCE: Final = "_fedjob_is_reference"
 
 
 def is_weight(value: Any) -> bool:
-    """Return whether a value is an array or a dense tensor of real numbers."""
+    """Return whether a value is an array or a dense tensor of real numbers, of which this rank holds some."""
+    value = shard_of(value)
     torch = sys.modules.get("torch")
-    if torch and type(value) in (torch.Tensor, torch.nn.Parameter):  # not a lazy, quantised or sharded one
+    if torch and type(value) in (torch.Tensor, torch.nn.Parameter):  # not a lazy or quantised one
         is_dense = value.layout == torch.strided and not (value.is_meta or value.is_nested)
         return bool(is_dense and value.is_floating_point() and value.numel())
     if isinstance(value, np.ndarray) and half_type(value):
@@ -33,6 +35,7 @@ def is_weight(value: Any) -> bool:
 
 def sample(value: Any, like: Any = None) -> Array:
     """Return about `SIZE` evenly spaced values in float64. A tensor is first rounded to the type of ``like``."""
+    value = shard_of(value)
     per_axis = math.ceil(SIZE ** (1 / max(sum(size > 1 for size in value.shape), 1)))
     grid = tuple(slice(None, None, math.ceil(size / per_axis)) for size in value.shape)
     if not hasattr(value, "detach"):
@@ -45,7 +48,7 @@ def sample(value: Any, like: Any = None) -> Array:
 def memory_of(value: Any) -> int:
     """Identify the memory of an array or a tensor, which its views have too."""
     if hasattr(value, "untyped_storage"):
-        return int(value.untyped_storage().data_ptr())
+        return int(shard_of(value).untyped_storage().data_ptr())
     while isinstance(getattr(value, "base", None), np.ndarray):
         value = value.base
     return id(value)
@@ -53,6 +56,8 @@ def memory_of(value: Any) -> int:
 
 def distance(first: Array, second: Array) -> float:
     """Return the Euclidean distance of two samples."""
+    if first.shape != second.shape:  # of a shard and of a whole tensor
+        return math.inf
     with np.errstate(all="ignore"):
         return float(np.linalg.norm(first - second))
 
