@@ -56,6 +56,7 @@ class Launch:
     step_pipe: int | None = None
     """This field and the following ones are inherited descriptors."""
     shared_memory: int | None = None
+    shared_disk: int | None = None
     store_socket: int | None = None
     """For rank 0: the listening socket at which the ranks meet."""
 

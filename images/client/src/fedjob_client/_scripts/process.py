@@ -21,7 +21,7 @@ from fedjob_protocol._runtime.lifeline import LIFELINE_VARIABLE
 from fedjob_protocol.config import Device
 
 PROGRAM: Final = "fedjob_client.script._program"
-DESCRIPTORS: Final = ("step_pipe", "shared_memory", "store_socket")
+DESCRIPTORS: Final = ("step_pipe", "shared_memory", "shared_disk", "store_socket")
 """The fields of a `Launch` that a process inherits from its client."""
 
 

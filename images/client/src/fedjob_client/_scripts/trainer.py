@@ -288,12 +288,14 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             tensor_folder=self._tensor_folder,
             step_pipe=self._step_writer,
             shared_memory=shared_memory.create(),
+            shared_disk=shared_memory.create_on_disk(self._context.state_folder),
         )
         began = time.monotonic()
         limit_seconds = STARTUP_SHARE * (config.startup_seconds or math.inf)
         command = [str(file), *script_arguments(config.args, launch.context)]
         start_script(self.processes, command, launch, watch, limit_seconds)
         self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds, watch))[0]
+        shared_memory.use_disk(is_sharded=self.ready.model.is_sharded)
         self._has_loaded = False
         """True once the process has got a model from the job."""
         self._startup_seconds = time.monotonic() - began

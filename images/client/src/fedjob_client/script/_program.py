@@ -24,6 +24,8 @@ def main() -> NoReturn:
     link()
     if (descriptor := launch().shared_memory) is not None:
         shared_memory.attach(descriptor)
+    if (descriptor := launch().shared_disk) is not None:
+        shared_memory.attach_on_disk(descriptor)
     process = os.getpid()
     try:
         _run_script()
