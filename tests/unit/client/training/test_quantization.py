@@ -8,8 +8,9 @@ import pytest
 from fedjob_client._training.encoding import arrays_of, encode_update, header_of
 from fedjob_client._training.quantization import narrow_tensors, narrowed
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._numerics.packed_arrays import decode_packed
 from fedjob_protocol._numerics.quantization import BLOCK
-from fedjob_protocol._numerics.tensors import DType
+from fedjob_protocol._numerics.tensors import DType, encode
 from fedjob_protocol.aggregator_api import TrainingReport
 from fedjob_protocol.algorithms import Traits
 from fedjob_protocol.training import TrainingConfig
@@ -78,3 +79,13 @@ def test_channels_with_a_shape_of_their_own_stay_exact():
     assert [spec.name for spec in header_of(update).schema.tensors if spec.dtype is DType.F16] == ["update/w"]
     np.testing.assert_equal(arrays_of(update, DType.F64), exact)
     np.testing.assert_equal(arrays_of(update, DType.F32)["w"], NORMAL)
+
+
+@pytest.mark.parametrize("first_size", [512, 513, 700, 1023])
+def test_arrays_in_one_vector_are_rounded_like_separate_ones(first_size):
+    random = np.random.default_rng(0)
+    arrays = {"a": random.random(first_size, np.float32), "b": np.logspace(-9, 9, 300_100, dtype=np.float32)}
+    packed, _ = decode_packed(encode(arrays))
+    names = frozenset(arrays)
+    together, apart = (narrowed(encode_update(each, 1, TrainingReport()), arrays, names) for each in (packed, arrays))
+    assert together.digest == apart.digest

@@ -33,6 +33,7 @@ from fedjob_protocol._numerics.tensors import (
     HALVES_KEY,
     DType,
     Header,
+    Placement,
     TensorSchema,
     encode_chunks,
     half_type,
@@ -121,10 +122,7 @@ def without_weights(update: EncodedUpdate) -> EncodedUpdate:
     blocks = [memoryview(header.schema.as_delta().plain_header)]
     for spec in header.schema.tensors:
         base = update.base[spec.name].reshape(-1)
-        place = places[spec.name]
-        sent = (np.frombuffer(block, spec.dtype.numpy) for block in read(place.begin, place.end))
-        # The blocks of float32 are those of any update, since a norm is summed by blocks.
-        for values in (block[at : at + PIECE] for block in sent for at in range(0, block.size, PIECE)):
+        for values in tensor_pieces(read, places[spec.name], PIECE):
             steps = steps_of(values, fetched(base[: values.size]))
             base = base[values.size :]
             if not np.isfinite(steps).all():
@@ -193,6 +191,14 @@ def data_reader(update: EncodedUpdate) -> ReadData:
     read = read_range(update)
     offset = len(update.blocks[0])
     return lambda begin, end: read(offset + begin, offset + end)
+
+
+def tensor_pieces(read: ReadData, place: Placement, elements: int) -> Iterator[AnyArray]:
+    """Yield a tensor of an update, so many values at a time. The update's own blocks may begin anywhere."""
+    dtype = place.spec.dtype
+    for begin in range(place.begin, place.end, elements * dtype.bytes):
+        parts = list(read(begin, min(begin + elements * dtype.bytes, place.end)))
+        yield np.frombuffer(parts[0] if len(parts) == 1 else b"".join(parts), dtype.numpy)
 
 
 def weighted_values(update: EncodedUpdate) -> Iterator[tuple[int, Values]]:

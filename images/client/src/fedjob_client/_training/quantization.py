@@ -14,12 +14,12 @@ from typing import TypeVar
 import numpy as np
 
 from fedjob_client._remote.pieces import Spool, pieces
-from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of
+from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of, tensor_pieces
 from fedjob_client.errors import SettingsError
 from fedjob_client.trainer import Array, Params, Trainer
 from fedjob_protocol._numerics.grid import MAX_WHOLE_VECTOR
 from fedjob_protocol._numerics.halves import widened
-from fedjob_protocol._numerics.quantization import BLOCK, SCALES, is_narrow, rounded, scales_spec
+from fedjob_protocol._numerics.quantization import BLOCK, PIECE, SCALES, is_narrow, rounded, scales_spec
 from fedjob_protocol._numerics.rounded_update import LEVELS, SPREADS, UNITS
 from fedjob_protocol._numerics.tensor_description import STATISTICS
 from fedjob_protocol._numerics.tensors import DType, TensorSchema, TensorSpec
@@ -92,11 +92,11 @@ def narrowed(update: Update, base: Params, names: frozenset[str]) -> Update:
     spool = Spool(schema.total_bytes)
     blocks_of: dict[str, list[memoryview]] = {name: [] for name in schema.specs}
     for spec in specs:
-        for block in read(places[spec.name].begin, places[spec.name].end):
+        for piece in tensor_pieces(read, places[spec.name], PIECE):
             if not is_narrow(spec):
-                blocks_of[spec.name].append(spool.kept(block))
+                blocks_of[spec.name].append(spool.kept(piece.view(np.uint8).data))
                 continue
-            values, scales = rounded(np.frombuffer(block, "<f4"))
+            values, scales = rounded(piece)
             blocks_of[spec.name].append(spool.kept(values.view(np.uint8).data))
             blocks_of[SCALES].append(spool.kept(scales.view(np.uint8).data))  # one tensor has the scales of all others
     data_blocks = [block for place in schema.placements for block in blocks_of[place.spec.name]]

@@ -19,7 +19,7 @@ import numpy as np
 
 from fedjob_client._remote.pieces import Spool
 from fedjob_client._remote.shared_memory import fetched
-from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of
+from fedjob_client._training.encoding import EncodedUpdate, checksum_of, data_reader, header_of, tensor_pieces
 from fedjob_client.errors import NonFiniteError, SettingsError
 from fedjob_client.trainer import Params
 from fedjob_protocol._numerics import sums
@@ -120,14 +120,9 @@ def on_grids(update: Update, model: Params, grids: Grids, *, weight: int, seed: 
 
 def _pieces(read: ReadData, base: Params | None, place: Placement) -> Iterator[Values]:
     """Yield the change of a tensor, `BLOCK` values at a time."""
-    dtype = place.spec.dtype
-    for begin in range(place.begin, place.end, BLOCK * dtype.bytes):
-        parts = list(read(begin, min(begin + BLOCK * dtype.bytes, place.end)))
-        values = np.frombuffer(parts[0] if len(parts) == 1 else b"".join(parts), dtype.numpy)
-        if base is not None and dtype is not DType.F32:
-            element = (begin - place.begin) // dtype.bytes
-            values = difference(values, fetched(base[place.spec.name].reshape(-1)[element : element + values.size]))
-        yield values
+    start = base[place.spec.name].reshape(-1) if base is not None and place.spec.dtype is not DType.F32 else None
+    for number, values in enumerate(tensor_pieces(read, place, BLOCK)):
+        yield values if start is None else difference(values, fetched(start[number * BLOCK :][: values.size]))
 
 
 def _rounded(

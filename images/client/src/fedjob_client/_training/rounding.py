@@ -10,7 +10,8 @@ from typing import Final
 
 import numpy as np
 
-from fedjob_client._remote.pieces import every_nth, zipped_pieces
+from fedjob_client._remote.pieces import every_nth, pieces, zipped_pieces
+from fedjob_client._remote.shared_memory import is_on_disk
 from fedjob_client.trainer import Array, Params
 from fedjob_protocol._numerics.halves import steps_of, widened
 from fedjob_protocol._numerics.packed_arrays import as_packed
@@ -46,7 +47,8 @@ def rounded_away(delta: Params, base: Params, round_number: int) -> list[str]:
     if not suspects:
         return []
     packed = as_packed(delta)
-    all_steps = [packed.vector] if packed else (steps for name in delta for steps, _ in _moves(delta[name], base[name]))
+    by_tensor = (steps for name in delta for steps, _ in _moves(delta[name], base[name]))
+    all_steps = pieces(packed.vector) if packed else by_tensor
     largest_of_update = max(map(_largest, all_steps))
     names = []
     for name in suspects:
@@ -74,7 +76,7 @@ def _candidates(delta: Params, base: Params) -> list[str]:
     """Return the tensors that need a look. Many small ones are ruled out together, by all their values."""
     steps = as_packed(delta)
     start = as_packed(base)
-    if not steps or not start or not 0 < steps.vector.size <= SCANNED * len(steps):
+    if not steps or not start or is_on_disk(steps.vector) or not 0 < steps.vector.size <= SCANNED * len(steps):
         return list(delta)
     bounds = np.array(steps.schema.bounds)
     filled = np.flatnonzero(np.diff(bounds))
