@@ -1,4 +1,5 @@
 """Train a small language model with FSDP2. Alone, start it with `torchrun --nproc-per-node 2 train.py`."""
+# ruff: noqa: INP001
 
 import argparse
 
