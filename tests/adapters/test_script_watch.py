@@ -346,21 +346,18 @@ def test_deepspeed_is_refused_by_name(passed):
 
 
 @pytest.mark.filterwarnings("ignore:FSDP is switching", "ignore::FutureWarning")
-@pytest.mark.parametrize("way", ["wrapper", "within the wrapper", "one layer"])
-def test_fsdp_is_refused_by_name(way, request):
+@pytest.mark.parametrize("way", ["wrapper", "within the wrapper"])
+def test_the_first_fsdp_is_refused_by_name(way, request):
     fsdp = pytest.importorskip("torch.distributed.fsdp")
     torch.distributed.init_process_group("gloo", store=torch.distributed.HashStore(), rank=0, world_size=1)
     request.addfinalizer(torch.distributed.destroy_process_group)
 
     def own():
         model = network(torch.float32)
-        if way == "one layer":
-            sharded = fsdp.fully_shard(model[0], mesh=torch.distributed.init_device_mesh("cpu", (1,)))
-        else:
-            sharded = fsdp.FullyShardedDataParallel(model, device_id=torch.device("cpu"))
+        sharded = fsdp.FullyShardedDataParallel(model, device_id=torch.device("cpu"))
         loop(sharded if way == "wrapper" else model, [], list)
 
-    with pytest.raises(TrainerError, match="FSDP divides the model"):
+    with pytest.raises(TrainerError, match=r"\(FSDP 1\) divides the model"):
         OneClientJob().run(own, "")
 
 

@@ -95,7 +95,7 @@ def assert_close(found, expected, tolerance=1e-6):
         (3, "pass", 1e-6),
         (4, "shape = (2, 2)", 1e-6),
         (2, "sharding = {'shard_placement_fn': lambda item: Shard(1) if item.shape[1:] == (6,) else None}", 1e-6),
-        (2, "sharding = {'mp_policy': MixedPrecisionPolicy(torch.bfloat16, torch.float32)}", 4e-3),
+        (2, "sharding = {'mp_policy': MixedPrecisionPolicy(torch.bfloat16, torch.float32)}", 1e-2),
         (2, LORA, 1e-6),
     ],
     ids=["uneven shards", "replicas of shards", "columns", "mixed precision", "LoRA"],

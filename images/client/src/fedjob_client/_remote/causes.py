@@ -11,9 +11,7 @@ from fedjob_client._remote.process import Ending
 from fedjob_client._remote.stacks import place_of, stack_text
 from fedjob_client.errors import ClientError, ColumnError, NodeLostError, TrainerError, _MisuseError
 
-_OF_COLLECTIVE: Final = re.compile(
-    r"gloo/transport/|distributed\.Dist\w*Error|Connection (closed|reset) by peer"
-)
+_OF_COLLECTIVE: Final = re.compile(r"gloo/transport/|distributed\.Dist\w*Error|Connection (closed|reset) by peer")
 
 
 class RemoteError(Exception):

@@ -12,7 +12,7 @@ import torch
 from typing_extensions import override
 
 from fedjob_client._instrumentation.watched_settings import WatchedConfig
-from fedjob_client._remote.shared_memory import Room, release
+from fedjob_client._remote.shared_memory import Room
 from fedjob_client._scripts.messages import Launch, ModelFacts
 from fedjob_client._shards import gathered, is_dtensor, shard_of
 from fedjob_client.errors import ScriptFaultError, _MisuseError
@@ -54,8 +54,7 @@ class DistributedModel(ModuleModel):
         tensors = {name: value for name, value in self._tensors().items() if names is None or name in names}
         arrays = {} if self._launch.rank else {name: _empty_array(value, room) for name, value in tensors.items()}
         for name, block, values in self._transfer.gather(tensors):
-            arrays[name][block.in_whole] = as_array(values)
-            release(arrays[name][block.rows])
+            block.write(arrays[name], as_array(values))
         return arrays
 
     @override
@@ -101,9 +100,7 @@ class DistributedModel(ModuleModel):
         def delta(tensors: Mapping[str, Any], room: Room) -> Params:
             arrays = empty_delta(params, params, room) if params else {}
             for name, block, values in self._transfer.gather(tensors):
-                _write_update(values, params[name][block.in_whole], arrays[name][block.in_whole])
-                release(params[name][block.rows])
-                release(arrays[name][block.rows])
+                block.write(arrays[name], _update(values, params[name], block.read))
             return arrays
 
         return delta
@@ -124,10 +121,11 @@ def _empty_array(value: Any, room: Room) -> Array:
     return room.empty(tuple(stored_view(value).shape), to_array(shard_of(value).new_empty(0)).dtype)
 
 
-def _write_update(trained: Any, given: Array, out: Array) -> None:
-    """Write what `TensorSnapshot` would: the weights if they came in 16 bits, or else their change since loading."""
-    if half_type(given):
-        out.view(np.int16)[...] = trained.view(torch.int16).numpy()
-        return
+def _update(trained: Any, whole: Array, read: Callable[[Array], Array]) -> Array:
+    """Return what `TensorSnapshot` would for a block: its weights if they came in 16 bits, or else their change."""
+    if half_type(whole):
+        weights: Array = trained.contiguous().view(torch.int16).numpy().view(whole.dtype)
+        return weights
+    given = read(whole)
     loaded = as_array(_borrowed(given).to(trained.dtype)) if trained.is_floating_point() else given
-    np.subtract(as_array(trained), loaded, out=out)
+    return np.asarray(as_array(trained) - loaded)

@@ -15,13 +15,13 @@ import torch
 import torch.distributed as dist
 import xxhash
 
-from fedjob_client._remote.shared_memory import release
+from fedjob_client._remote.shared_memory import fetched, release, store
 from fedjob_client._shards import is_dtensor, shard_of
 from fedjob_client.errors import ScriptFaultError, _MisuseError
 from fedjob_client.torch._tensors import _borrowed, fingerprint, is_plain
-from fedjob_client.trainer import Params
+from fedjob_client.trainer import Array, Params
 
-BLOCK_BYTES: Final = 8 << 20
+BLOCK_BYTES: Final = 4 << 20
 PATIENCE: Final = timedelta(days=365)
 """The job's own deadlines end a rank that hangs."""
 
@@ -44,6 +44,22 @@ class _Block(NamedTuple):
     in_whole: Index
     rows: Index
     """The whole rows that it is a part of."""
+
+    def read(self, whole: Array) -> Array:
+        """Return its values from an array that may be on disk."""
+        view = whole[self.in_whole]
+        if view.flags.c_contiguous:
+            return fetched(view)
+        values = view.copy()
+        release(whole[self.rows])
+        return values
+
+    def write(self, whole: Array, values: Array) -> None:
+        """Undo `read`."""
+        view = whole[self.in_whole]
+        store(view, values)
+        if not view.flags.c_contiguous:
+            release(whole[self.rows])
 
 
 class Transfer:
@@ -78,13 +94,12 @@ class Transfer:
             shard = shard_of(tensors[name]).detach()
             for rank, block in self._blocks(name, shard, is_once=False):
                 if self._rank == 0:
-                    values = _borrowed(params[name][block.in_whole], shard).to(shard.dtype).contiguous()
+                    values = _borrowed(block.read(params[name]), shard).to(shard.dtype).contiguous()
                     sent[rank].update(_bytes(values).numpy())
                     if rank:
                         dist.send(_bytes(values), rank, group=self._group)
                     else:
                         shard[block.in_shard].copy_(values)
-                    release(params[name][block.rows])
                 else:
                     shard[block.in_shard].copy_(self._received(block, shard, 0))
         self._prove([digest.digest() for digest in sent], names, find_tensors())
