@@ -33,6 +33,8 @@ _UNDECLARED_LIMITS: Final = {
     "setuptools<81": re.compile(r"No module named 'pkg_resources'"),
 }
 """Limits that older releases of many libraries do not declare, each with the error that shows it."""
+_LOST_NAME: Final = re.compile(r"cannot import name '\w+' from '(\w+)")
+"""Finds a library from which a release has removed a name."""
 _OWN_PLACE: Final = "fedjob's part of the script's process"
 
 _log = logging.getLogger(__name__)
@@ -133,6 +135,8 @@ def _with_packages(trial: "_Trial", locker: Locker) -> Built:
             return _try_wheels(trial, locker, wheels, [*imported, *limits], limits)
         except ImportFailedError as error:
             shown = [limit for limit, sign in _UNDECLARED_LIMITS.items() if sign.search(error.output)]
+            oldest = locker.oldest_releases(_LOST_NAME.findall(error.problem))
+            shown += oldest
             if set(shown) <= set(limits):
                 raise
             limits = sorted({*limits, *shown})
@@ -140,7 +144,7 @@ def _with_packages(trial: "_Trial", locker: Locker) -> Built:
             try:
                 wheels = locker.wheels([*imported, *limits])
             except UvError as conflict:
-                raise error if conflict.is_conflict else conflict from None
+                raise error if conflict.is_conflict or oldest else conflict from None
 
 
 def _try_wheels(

@@ -2,7 +2,7 @@
 
 import platform
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
@@ -54,6 +54,12 @@ class Locker:
         hashes = {required.name: required.hashes for required in self.listed.required if required.hashes}
         direct = {wheel.name: wheel for wheel in self.direct.values()}
         return [*direct.values(), *self.wheelhouse.from_index(of_index, hashes)]
+
+    def oldest_releases(self, names: Iterable[str]) -> list[str]:
+        """Return lines that pin some packages to the lower bounds in their requirements, as far as they have any."""
+        wanted = set(map(canonicalize_name, names))
+        bounds = ((need.name, bound) for need in self._required if need.name in wanted for bound in need.versions)
+        return [f"{name}=={bound.version}" for name, bound in bounds if bound.operator in (">=", "~=")]
 
     @property
     def requirements(self) -> list[str]:
