@@ -9,9 +9,10 @@ The API server evaluates every rule at each status write, too. ``python -m bench
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from fedjob_operator._api.accepted_spec import ALWAYS, BETWEEN_ROUNDS, LOCATE_RECORDS, WHILE_SUSPENDED
+from fedjob_operator._validation.changes import SETS_RANKS
 from generator.cel import FORBIDDEN, Validation
 
 Schema: TypeAlias = Mapping[str, Any]
@@ -121,44 +122,69 @@ def _field_rule(path: str) -> Validation:
     return Validation(rule=rule, message=message, field=f".{path}", reason=FORBIDDEN)
 
 
+class _Check(NamedTuple):
+    """An expression that an edit of the groups must satisfy, unless its exemption holds."""
+
+    rule: str
+    message: str
+    exemption: str = "false"
+    shortcut: str = ""
+    """A cheaper expression that passes most edits. The message, which is computed only for a refusal, needs none."""
+
+    @property
+    def quick_rule(self) -> str:
+        return f"{self.shortcut} || {self.rule}" if self.shortcut else self.rule
+
+
 def _groups_rule(spec: Schema) -> Validation:
     """Return one rule for all edits of groups, so that a status write skips them with one comparison."""
-    checks = list(_group_checks(spec["properties"]["clientGroups"]["items"]))
-    all_pass = " && ".join(f"({check})" for check, _ in checks)
-    first_failure = "".join(f"!({check}) ? '{message}' : " for check, message in checks)
+    by_exemption: dict[str, list[_Check]] = {}  # each is written once, since the CRD has little room
+    for check in _group_checks(spec["properties"]["clientGroups"]["items"]):
+        by_exemption.setdefault(check.exemption, []).append(check)
+    conditions = []
+    messages = []
+    for exemption, checks in by_exemption.items():
+        all_pass = " && ".join(f"({check.quick_rule})" for check in checks)
+        conditions.append(f"({exemption} || {all_pass})")
+        first_failure = "".join(f"!({check.rule}) ? '{check.message}' : " for check in checks)
+        messages.append(f"({exemption}) ? '' : {first_failure}''")
     return Validation(
-        rule=f"{_MAY_MOVE_RECORDS} || {_IS_STATUS_WRITE} || !has(self.status.layout) || ({all_pass})",
+        rule=f"{_MAY_MOVE_RECORDS} || {_IS_STATUS_WRITE} || !has(self.status.layout) || ({' && '.join(conditions)})",
         message=_FIXED,
-        message_expression=f"{first_failure}'{_FIXED}'",
+        message_expression=f"[{', '.join(messages)}, '{_FIXED}'].filter(m, m != '')[0]",
         field=f".{_GROUPS}",
         reason=FORBIDDEN,
     )
 
 
-def _group_checks(group: Schema) -> Iterator[tuple[str, str]]:
-    """Yield each expression that an edit of the groups must satisfy, with its message."""
+def _group_checks(group: Schema) -> Iterator[_Check]:
+    """Yield the checks of an edit of the groups."""
     for path in (*_guarded_fields(group, _GROUP), f"{_GROUP}.training.batchSize"):
         name = path.removeprefix(f"{_GROUP}.")
-        is_unchanged = _same_in_groups(_optional(f"g.{name}"))
+        value = _optional(f"g.{name}")
         if name == "name":
-            yield _keeps_names(), "groups can only be added at the end; to leave one out, set its replicas to 0"
+            message = "groups can only be added at the end; to leave one out, set its replicas to 0"
+            yield _Check(_keeps_names(), message)
         elif WHILE_SUSPENDED.fullmatch(path):
-            yield f"{_MAY_CORRECT} || {_MAY_CHANGE_PODS} || {is_unchanged}", f"{name} of a group {_FIXED_WITH_PODS}"
+            yield _unchanged(value, f"{name} of a group {_FIXED_WITH_PODS}", f"{_MAY_CORRECT} || {_MAY_CHANGE_PODS}")
         elif LOCATE_RECORDS.fullmatch(path) or name.startswith("external."):
-            yield is_unchanged, f"{name} of a group {_FIXED}"
+            yield _unchanged(value, f"{name} of a group {_FIXED}")
         else:
-            yield f"{_MAY_CORRECT} || {is_unchanged}", f"{name} of a group {_FIXED}"
-    yield (
-        _same_in_groups("g.?external.?federation.hasValue() ? g.external.members.join(',') : ''"),
+            yield _unchanged(value, f"{name} of a group {_FIXED}", _MAY_CORRECT)
+    yield _unchanged(
+        "g.?external.?federation.hasValue() ? g.external.members.join(',') : ''",
         "external.members cannot be changed in a federation, whose sites approve the list; start a new job",
     )
-    yield _keeps_partitions(), "further clients would repartition the data; add a group whose data have their own name"
+    default_ranks = "g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1"
+    yield _unchanged(default_ranks, f"gpus of a group {SETS_RANKS}", _MAY_CORRECT)
+    message = "further clients would repartition the data; add a group whose data have their own name"
+    yield _Check(_keeps_partitions(), message)
 
 
 def _keeps_names() -> str:
     """Return an expression that is true if the accepted groups still come first, in their order."""
     are_added_last = f"{_NEW_GROUPS}.map(g, {_IS_ACCEPTED} ? 0 : 1).isSorted()"
-    return f"({_same_in_groups('g.name')}) && {are_added_last}"
+    return f"({_unchanged('g.name', '').quick_rule}) && {are_added_last}"
 
 
 def _keeps_partitions() -> str:
@@ -172,11 +198,11 @@ def _keeps_partitions() -> str:
     return f"{has_same_sizes} || {_NEW_GROUPS}.all(g, !({is_partitioned}) || ({keeps_parts}))"
 
 
-def _same_in_groups(value: str) -> str:
-    """Return an expression that is true if a value of each accepted group ``g`` is unchanged."""
+def _unchanged(value: str, message: str, exemption: str = "false") -> _Check:
+    """Return the check that a value of each accepted group ``g`` is unchanged."""
     is_same = f"{_NEW_GROUPS}.map(g, {value}) == {_OLD_GROUPS}.map(g, {value})"
     of_accepted = f"{_NEW_GROUPS}.map(g, {_IS_ACCEPTED}, {value}) == {_OLD_GROUPS}.map(g, {_IS_ACCEPTED}, {value})"
-    return f"{is_same} || {of_accepted}"
+    return _Check(of_accepted, message, exemption, shortcut=is_same)
 
 
 def _optional(selection: str) -> str:

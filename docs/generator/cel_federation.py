@@ -88,6 +88,8 @@ _LACKS_FILES: Final = " || ".join(
     f"s.data.name == '{name}' && !(s.model.name in {models})" for name, models in _READERS.items()
 )
 _WITHOUT_OUTCOME: Final = [name for name, traits in MODEL_TRAITS.items() if traits.outcome is Outcome.NONE]
+_HAS_ONE_NODE: Final = "s.clientGroups[0].?nodes.orValue(1) == 1"
+"""Otherwise the clients evaluate in place of an evaluator."""
 _DATA: Final = (
     _refusal(
         ".clientGroups",
@@ -105,7 +107,7 @@ _DATA: Final = (
     _refusal(
         ".evaluation.modes",
         "s.clientGroups.size() == 1 && 'Evaluator' in s.evaluation.modes && !has(s.evaluation.data) && "
-        "!has(s.evaluation.template) && has(s.clientGroups[0].args) && "
+        f"!has(s.evaluation.template) && {_HAS_ONE_NODE} && has(s.clientGroups[0].args) && "
         f"s.clientGroups[0].args.exists(a, a.contains('{CLAIM_FOLDER}'))",
         NO_EVALUATOR_DATA,
     ),
@@ -122,7 +124,10 @@ _DATA: Final = (
     ),
 )
 
-_IS_FOLLOWED: Final = "g.name == s.clientGroups[0].name && ('Evaluator' in s.evaluation.modes || s.serve.replicas > 0)"
+_IS_FOLLOWED: Final = (
+    f"g.name == s.clientGroups[0].name && ('Evaluator' in s.evaluation.modes && {_HAS_ONE_NODE} || "
+    "s.serve.replicas > 0)"
+)
 """True if the evaluator or the model servers have the trainer of the group ``g``."""
 _GETS_CODE: Final = (
     f"s.code.groups.size() > 0 ? g.name in s.code.groups : (!has(g.external) || has(s.code.git) || {_IS_FOLLOWED})"

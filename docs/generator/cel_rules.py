@@ -19,7 +19,13 @@ from fedjob_operator._validation.contradictions import NO_PERSONAL_EVALUATOR, NO
 from fedjob_operator._validation.federation import NEEDS_DIGEST, ONLY_AT_SITES
 from fedjob_operator._validation.initial_evaluation import FIELD_MESSAGE, NO_MODES, NO_PERSONAL_LAYERS, ROUNDS_MESSAGE
 from fedjob_operator._validation.privacy import NEEDS_WEIGHTING
-from fedjob_operator._validation.scripts import NO_HOSTS, NO_SERVERS, NO_WEIGHT_RATIO, ONLY_FOR_SCRIPTS
+from fedjob_operator._validation.scripts import (
+    NO_EVALUATOR_FOR_NODES,
+    NO_HOSTS,
+    NO_SERVERS,
+    NO_WEIGHT_RATIO,
+    ONLY_FOR_SCRIPTS,
+)
 from fedjob_operator._validation.training import STEPS_OR_EPOCHS
 from fedjob_protocol._federation.job_scope import MAX_PINNED_IMAGE, PINNED_IMAGE_PATTERN
 from fedjob_protocol._registry.algorithm_traits import IN_SCHEMA
@@ -245,6 +251,12 @@ _CLIENT_GROUP: Final = (
         for name in ("args", "torchrunProcesses")
     ),
     Validation(
+        rule=f"!has(self.nodes) || self.nodes == 1 || {_has_script('self')}",
+        message=ONLY_FOR_SCRIPTS,
+        field=".nodes",
+        reason=FORBIDDEN,
+    ),
+    Validation(
         rule=f"!has(self.clientsPerPod) || self.clientsPerPod == 1 || !{_has_script('self')}",
         message=NO_HOSTS,
         field=".clientsPerPod",
@@ -373,6 +385,10 @@ _PRIVACY: Final = (
 
 _STORED: Final = "oldSelf.hasValue()"
 """Exempts all stored jobs from a rule about immutable fields."""
+_NEEDS_NO_EVALUATOR: Final = (
+    "self.evaluation.modes.size() < 2 && !(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)"
+)
+"""The opposite of `asks_for_evaluator`."""
 _NO_MEAN: Final = [name for name, traits in TRAITS.items() if traits.reads_each_site or not traits.trains]
 _HAS_NO_WEIGHTS: Final = (
     f"self.strategy.name in {_NO_MEAN} || "
@@ -404,8 +420,12 @@ _SPEC: Final = (
         exempt=_STORED,
     ),
     Validation(
-        rule="self.model.exclude.size() == 0 || self.evaluation.modes.size() < 2 && "
-        "!(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)",
+        rule=f"self.clientGroups.size() == 0 || self.clientGroups[0].?nodes.orValue(1) == 1 || {_NEEDS_NO_EVALUATOR}",
+        message=NO_EVALUATOR_FOR_NODES,
+        field=".evaluation.modes",
+    ),
+    Validation(
+        rule=f"self.model.exclude.size() == 0 || {_NEEDS_NO_EVALUATOR}",
         message=NO_PERSONAL_EVALUATOR,
         field=".evaluation.modes",
         exempt=_STORED,

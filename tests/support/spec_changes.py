@@ -62,7 +62,18 @@ def with_script(**fields: Any) -> dict[str, Any]:
     return {"model": {"name": "own"}, "data": None, "clientGroups": [group]}
 
 
+def with_nodes(**fields: Any) -> dict[str, Any]:
+    """Build a suspended job whose clients have two nodes."""
+    return {**with_script(**{"nodes": 2, **fields}), "suspend": True}
+
+
 ALLOWED = (
+    Change(before=with_nodes(), after=with_nodes(gpus=1)),
+    Change(before=with_nodes(torchrunProcesses=2, gpus=2), after=with_nodes(torchrunProcesses=2, gpus=4)),
+    Change(
+        before=with_nodes(),
+        after={"clientGroups": [*with_nodes()["clientGroups"], *with_nodes(name="b", nodes=4, gpus=8)["clientGroups"]]},
+    ),
     Change(before=sites(), after={"rounds": 9}),
     Change(after={"suspend": True}),
     Change(after={"rounds": 9}),
@@ -98,6 +109,17 @@ ALLOWED = (
 
 OWN_STRATEGY = {"name": "Own", "parameters": {"mu": 0.5, "deep": {"er": [1, 2]}}}
 REFUSED = (
+    Change(
+        before=with_nodes(),
+        after=with_nodes(nodes=3),
+        refused="spec.clientGroups[0].nodes: cannot be changed (2 before, 3 now)",
+    ),
+    Change(
+        before=with_nodes(gpus=2),
+        after=with_nodes(gpus=4),
+        refused="spec.clientGroups[0].gpus: cannot be changed, since it sets the number of ranks, and each has stored "
+        "its own shard",
+    ),
     Change(
         before={"clientGroups": [{**GROUP, "training": {"localSteps": 5}}]},
         after={"clientGroups": [{**GROUP, "training": {"localSteps": 5, "batchSize": 6}}]},

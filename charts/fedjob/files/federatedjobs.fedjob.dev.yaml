@@ -1086,6 +1086,10 @@ spec:
                     message: is only for a script; set trainer to one, such as train.py, or remove it
                     reason: FieldValueForbidden
                     fieldPath: .torchrunProcesses
+                  - rule: '!has(self.nodes) || self.nodes == 1 || (has(self.trainer) && !self.trainer.contains('':''))'
+                    message: is only for a script; set trainer to one, such as train.py, or remove it
+                    reason: FieldValueForbidden
+                    fieldPath: .nodes
                   - rule: '!has(self.clientsPerPod) || self.clientsPerPod == 1 || !(has(self.trainer) && !self.trainer.contains('':''))'
                     message: must be 1, since each client runs the script in a process of its own; remove it
                     reason: FieldValueInvalid
@@ -1601,7 +1605,7 @@ spec:
                     description: 'Evaluator (a client program with held-out data that does not train), Clients (each on its
                       own held-out data; the result is the mean weighted by examples), or both: then the clients'' metrics
                       have names like `clients/accuracy`. An empty list disables evaluation. Default Evaluator; if only the
-                      clients have tables, they evaluate instead.'
+                      clients have tables, or the first group has several nodes, they evaluate instead.'
                     type: array
                     maxItems: 2
                     items:
@@ -1879,6 +1883,12 @@ spec:
                 spec.strategy.maxExamples
               reason: FieldValueForbidden
               fieldPath: .strategy.maxWeightRatio
+            - rule: self.clientGroups.size() == 0 || self.clientGroups[0].?nodes.orValue(1) == 1 || self.evaluation.modes.size()
+                < 2 && !(has(self.evaluation.data) && 'Evaluator' in self.evaluation.modes)
+              message: has Evaluator, which is one pod, but would run the first group's script of several nodes; set it to
+                [Clients]
+              reason: FieldValueInvalid
+              fieldPath: .evaluation.modes
             - rule: oldSelf.hasValue() || self.model.exclude.size() == 0 || self.evaluation.modes.size() < 2 && !(has(self.evaluation.data)
                 && 'Evaluator' in self.evaluation.modes)
               optionalOldSelf: true
@@ -2147,11 +2157,12 @@ spec:
               reason: FieldValueForbidden
               fieldPath: .clientGroups
             - rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation)) && (s.clientGroups.size()
-                == 1 && ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data) && !has(s.evaluation.template) && has(s.clientGroups[0].args)
-                && s.clientGroups[0].args.exists(a, a.contains(''/fedjob-data'')))) || oldSelf.hasValue() && [oldSelf.value()].all(s,
-                s.clientGroups.exists(f, has(f.external) && has(f.external.federation)) && (s.clientGroups.size() == 1 &&
-                ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data) && !has(s.evaluation.template) && has(s.clientGroups[0].args)
-                && s.clientGroups[0].args.exists(a, a.contains(''/fedjob-data''))))'
+                == 1 && ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data) && !has(s.evaluation.template) && s.clientGroups[0].?nodes.orValue(1)
+                == 1 && has(s.clientGroups[0].args) && s.clientGroups[0].args.exists(a, a.contains(''/fedjob-data'')))) ||
+                oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation))
+                && (s.clientGroups.size() == 1 && ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data) && !has(s.evaluation.template)
+                && s.clientGroups[0].?nodes.orValue(1) == 1 && has(s.clientGroups[0].args) && s.clientGroups[0].args.exists(a,
+                a.contains(''/fedjob-data''))))'
               optionalOldSelf: true
               message: the script's args name /fedjob-data, which the evaluator lacks, since only the sites have the data;
                 set it to [Clients], or set spec.evaluation.data.claimName
@@ -2209,11 +2220,12 @@ spec:
             - rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation)) && (has(s.code)
                 && (has(s.code.git) || has(s.code.requirements)) && !s.strategy.name.contains('':'') && !s.clientGroups.exists(g,
                 has(g.trainer) && (s.code.groups.size() > 0 ? g.name in s.code.groups : (!has(g.external) || has(s.code.git)
-                || g.name == s.clientGroups[0].name && (''Evaluator'' in s.evaluation.modes || s.serve.replicas > 0))))))
-                || oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation))
-                && (has(s.code) && (has(s.code.git) || has(s.code.requirements)) && !s.strategy.name.contains('':'') && !s.clientGroups.exists(g,
-                has(g.trainer) && (s.code.groups.size() > 0 ? g.name in s.code.groups : (!has(g.external) || has(s.code.git)
-                || g.name == s.clientGroups[0].name && (''Evaluator'' in s.evaluation.modes || s.serve.replicas > 0))))))'
+                || g.name == s.clientGroups[0].name && (''Evaluator'' in s.evaluation.modes && s.clientGroups[0].?nodes.orValue(1)
+                == 1 || s.serve.replicas > 0)))))) || oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f,
+                has(f.external) && has(f.external.federation)) && (has(s.code) && (has(s.code.git) || has(s.code.requirements))
+                && !s.strategy.name.contains('':'') && !s.clientGroups.exists(g, has(g.trainer) && (s.code.groups.size() >
+                0 ? g.name in s.code.groups : (!has(g.external) || has(s.code.git) || g.name == s.clientGroups[0].name &&
+                (''Evaluator'' in s.evaluation.modes && s.clientGroups[0].?nodes.orValue(1) == 1 || s.serve.replicas > 0))))))'
               optionalOldSelf: true
               message: reaches no trainer; list a group with one in code.groups, or remove git and requirements
               reason: FieldValueForbidden
@@ -2951,6 +2963,14 @@ spec:
                       description: Human-readable explanation.
                       type: string
                       maxLength: 1024
+                    node:
+                      description: Number of the client's further node that failed.
+                      type: integer
+                      minimum: 1
+                      maximum: 63
+                    isDisruption:
+                      description: True if the cluster has ended the pod.
+                      type: boolean
                     container:
                       description: Name of the sidecar that failed; unset if the client did.
                       type: string
@@ -3016,6 +3036,48 @@ spec:
                   - reason
                   - message
                   - isFailure
+                x-kubernetes-list-type: atomic
+              halfPlaced:
+                description: Packed.
+                type: array
+                maxItems: 10000
+                items:
+                  type: object
+                  properties:
+                    index:
+                      description: Packed.
+                      type: integer
+                      minimum: 0
+                      maximum: 9999
+                    uid:
+                      description: Packed.
+                      type: string
+                      maxLength: 1024
+                    count:
+                      description: Packed.
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    retryAt:
+                      description: Packed.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    reason:
+                      description: Packed.
+                      type: string
+                      maxLength: 1024
+                    message:
+                      description: Packed.
+                      type: string
+                      maxLength: 1024
+                  required:
+                  - index
+                  - uid
+                  - count
+                  - retryAt
+                  - reason
+                  - message
                 x-kubernetes-list-type: atomic
               podTallies:
                 description: Packed.
@@ -4813,57 +4875,18 @@ spec:
             && !(self.?status.?restart.?hasChargedLedgers.orValue(false) || (oldSelf.spec.?privacy.?differential.?unit.orValue('''')
             == ''Record'' && self.?status.?currentRound.?number.orValue(self.?status.?failedRound.?number.orValue(0)) > 0)))
             || (self.?status.?reason.orValue('''') == ''InvalidSpec'' && !has(self.status.completionTime)) || !has(oldSelf.status)
-            || self.status != oldSelf.status || !has(self.status.layout) || (((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g,
-            g.name) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.name)) && self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name) ? 0 : 1).isSorted()) && (self.spec.clientGroups.map(g, g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
-            g.?clientsPerPod) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?clientsPerPod)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?clientsPerPod)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
-            || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g, g.?image) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?image)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?trainer)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?torchrunProcesses)
-            == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?torchrunProcesses)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 &&
-            !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?nodes) == oldSelf.spec.clientGroups.map(g,
-            g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?nodes)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless)
-            == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
-            g.name), g.?stateless)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            g.?gpus) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?resources) ==
-            oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
-            g.?resources)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            g.?backoffLimit) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)) && (self.spec.clientGroups.map(g,
-            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
-            g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates) ==
-            oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates)) &&
-            (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue()
-            || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?template)) && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
+            || self.status != oldSelf.status || !has(self.status.layout) || ((false || ((self.spec.clientGroups.map(g, g.name)
+            == oldSelf.spec.clientGroups.map(g, g.name) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.name) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.name))
+            && self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name) ? 0 : 1).isSorted()) && (self.spec.clientGroups.map(g,
+            g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?clientsPerPod)) && (self.spec.clientGroups.map(g, g.?data) == oldSelf.spec.clientGroups.map(g,
+            g.?data) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?data)) && (self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
+            == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?volumeClaimTemplates)) && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
             g.?external.?minClients) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?minClients)
             == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?minClients))
             && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
@@ -4874,118 +4897,122 @@ spec:
             oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?federation)) &&
             (self.spec.clientGroups.map(g, g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project)
             || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?project) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?project)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?training.?batchSize)
-            == oldSelf.spec.clientGroups.map(g, g.?training.?batchSize) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?training.?batchSize)) && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
-            : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue() ? g.external.members.join('','')
-            : '''') || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?federation.hasValue()
-            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) && (self.spec.clientGroups.map(g,
-            [g.?replicas.orValue(0), g.?maxReplicas.orValue(0)]) == oldSelf.spec.clientGroups.map(g, [g.?replicas.orValue(0),
-            g.?maxReplicas.orValue(0)]) || self.spec.clientGroups.all(g, !(g.?data.?partition.hasValue() || (!g.?data.?name.hasValue()
-            && self.spec.?data.?partition.hasValue())) || (self.status.layout.exists(e, e.group == g.name) ? self.status.layout.all(e,
-            e.group != g.name || (g.?replicas.orValue(0) <= e.count && g.?maxReplicas.orValue(0) <= e.count)) : g.?data.?name.hasValue()))))'
-          message: cannot be changed once round 1 is committed, or privacy depends on it; create a new job
-          messageExpression: '!((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g, g.name) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.name)) && self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name)
-            ? 0 : 1).isSorted()) ? ''groups can only be added at the end; to leave one out, set its replicas to 0'' : !(self.spec.clientGroups.map(g,
-            g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?clientsPerPod)) ? ''clientsPerPod of a group cannot be changed once round 1 is committed, or privacy
-            depends on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
-            g.?image) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image)) ? ''image of a group cannot be changed unless the
-            job is suspended, is finished, or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?trainer)
-            == oldSelf.spec.clientGroups.map(g, g.?trainer) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
-            g.?trainer)) ? ''trainer of a group cannot be changed once round 1 is committed, or privacy depends on it; create
-            a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            g.?torchrunProcesses) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses)) ?
-            ''torchrunProcesses of a group cannot be changed once round 1 is committed, or privacy depends on it; create a
-            new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?nodes) == oldSelf.spec.clientGroups.map(g,
-            g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?nodes)) ? ''nodes of a group cannot be changed once round
-            1 is committed, or privacy depends on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?stateless)
-            == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
-            g.name), g.?stateless)) ? ''stateless of a group cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
-            g.?device) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device)) ? ''device of a group cannot be changed unless the
-            job is suspended, is finished, or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            g.?gpus) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus)) ? ''gpus of a group cannot be changed unless the job
-            is suspended, is finished, or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?resources) ==
-            oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
-            g.?resources)) ? ''resources of a group cannot be changed unless the job is suspended, is finished, or has not
-            committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            g.?backoffLimit) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)) ? ''backoffLimit
-            of a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?data) == oldSelf.spec.clientGroups.map(g, g.?data) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
-            g.?data)) ? ''data of a group cannot be changed once round 1 is committed, or privacy depends on it; create a
-            new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates) ==
-            oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates)) ?
-            ''volumeClaimTemplates of a group cannot be changed once round 1 is committed, or privacy depends on it; create
-            a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g,
-            g.?template) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?template) ==
-            oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?template)) ? ''template of
-            a group cannot be changed unless the job is suspended, is finished, or has not committed round 1'' : !(self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?minClients)) ? ''external.minClients of a group
-            cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef of
-            a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation) == oldSelf.spec.clientGroups.map(g, g.?external.?federation) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?federation) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?federation)) ? ''external.federation of a group
-            cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?project) == oldSelf.spec.clientGroups.map(g, g.?external.?project) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?project) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?external.?project)) ? ''external.project of a group cannot be changed once round 1 is committed,
-            or privacy depends on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g, g.?training.?batchSize)
-            == oldSelf.spec.clientGroups.map(g, g.?training.?batchSize) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?training.?batchSize)) ? ''training.batchSize of a group cannot be changed once round 1 is committed,
-            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
+            self.status.layout.exists(e, e.group == g.name), g.?external.?project)) && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue()
             ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
             ? g.external.members.join('','') : '''') || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?external.?federation.hasValue() ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?federation.hasValue() ? g.external.members.join('','')
-            : '''')) ? ''external.members cannot be changed in a federation, whose sites approve the list; start a new job''
-            : !(self.spec.clientGroups.map(g, [g.?replicas.orValue(0), g.?maxReplicas.orValue(0)]) == oldSelf.spec.clientGroups.map(g,
+            : '''')) && (self.spec.clientGroups.map(g, [g.?replicas.orValue(0), g.?maxReplicas.orValue(0)]) == oldSelf.spec.clientGroups.map(g,
             [g.?replicas.orValue(0), g.?maxReplicas.orValue(0)]) || self.spec.clientGroups.all(g, !(g.?data.?partition.hasValue()
             || (!g.?data.?name.hasValue() && self.spec.?data.?partition.hasValue())) || (self.status.layout.exists(e, e.group
             == g.name) ? self.status.layout.all(e, e.group != g.name || (g.?replicas.orValue(0) <= e.count && g.?maxReplicas.orValue(0)
-            <= e.count)) : g.?data.?name.hasValue()))) ? ''further clients would repartition the data; add a group whose data
-            have their own name'' : ''cannot be changed once round 1 is committed, or privacy depends on it; create a new
-            job'''
+            <= e.count)) : g.?data.?name.hasValue())))) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
+            == ''Suspended'' || self.?status.?completionTime.hasValue() || (self.spec.clientGroups.map(g, g.?image) == oldSelf.spec.clientGroups.map(g,
+            g.?image) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image)) && (self.spec.clientGroups.map(g, g.?device) == oldSelf.spec.clientGroups.map(g,
+            g.?device) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?device)) && (self.spec.clientGroups.map(g, g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            g.?gpus) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?gpus)) && (self.spec.clientGroups.map(g, g.?resources) ==
+            oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
+            g.?resources)) && (self.spec.clientGroups.map(g, g.?template) == oldSelf.spec.clientGroups.map(g, g.?template)
+            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?template))) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) || (self.spec.clientGroups.map(g, g.?trainer)
+            == oldSelf.spec.clientGroups.map(g, g.?trainer) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
+            g.?trainer)) && (self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)
+            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses)) && (self.spec.clientGroups.map(g, g.?nodes)
+            == oldSelf.spec.clientGroups.map(g, g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?nodes))
+            && (self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?stateless)) && (self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
+            g.?backoffLimit) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)) && (self.spec.clientGroups.map(g,
+            g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, g.?training.?batchSize) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?training.?batchSize)) && (self.spec.clientGroups.map(g, g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses)
+            && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g, g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses)
+            && g.gpus > 1 ? g.gpus : 1) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
+            g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses) && g.gpus
+            > 1 ? g.gpus : 1))))'
+          message: cannot be changed once round 1 is committed, or privacy depends on it; create a new job
+          messageExpression: '[(false) ? '''' : !((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g,
+            g.name) || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.name)) && self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name) ? 0 : 1).isSorted()) ? ''groups can only be added at the end; to leave one out, set its replicas
+            to 0'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?clientsPerPod) ==
+            oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?clientsPerPod)) ? ''clientsPerPod
+            of a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?data)) ? ''data of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates))
+            ? ''volumeClaimTemplates of a group cannot be changed once round 1 is committed, or privacy depends on it; create
+            a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?minClients)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?minClients))
+            ? ''external.minClients of a group cannot be changed once round 1 is committed, or privacy depends on it; create
+            a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef))
+            ? ''external.tokenSecretRef of a group cannot be changed once round 1 is committed, or privacy depends on it;
+            create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?federation)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?federation))
+            ? ''external.federation of a group cannot be changed once round 1 is committed, or privacy depends on it; create
+            a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?project)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?project)) ?
+            ''external.project of a group cannot be changed once round 1 is committed, or privacy depends on it; create a
+            new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?external.?federation.hasValue()
+            ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?external.?federation.hasValue() ? g.external.members.join('','') : '''')) ? ''external.members
+            cannot be changed in a federation, whose sites approve the list; start a new job'' : !(self.spec.clientGroups.map(g,
+            [g.?replicas.orValue(0), g.?maxReplicas.orValue(0)]) == oldSelf.spec.clientGroups.map(g, [g.?replicas.orValue(0),
+            g.?maxReplicas.orValue(0)]) || self.spec.clientGroups.all(g, !(g.?data.?partition.hasValue() || (!g.?data.?name.hasValue()
+            && self.spec.?data.?partition.hasValue())) || (self.status.layout.exists(e, e.group == g.name) ? self.status.layout.all(e,
+            e.group != g.name || (g.?replicas.orValue(0) <= e.count && g.?maxReplicas.orValue(0) <= e.count)) : g.?data.?name.hasValue())))
+            ? ''further clients would repartition the data; add a group whose data have their own name'' : '''', (!has(self.status)
+            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
+            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended'' || self.?status.?completionTime.hasValue())
+            ? '''' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image)) ? ''image of a group cannot be changed unless the
+            job is suspended, is finished, or has not committed round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
+            g.?device)) ? ''device of a group cannot be changed unless the job is suspended, is finished, or has not committed
+            round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?gpus)) ? ''gpus of a group cannot be changed unless the job
+            is suspended, is finished, or has not committed round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
+            g.name), g.?resources)) ? ''resources of a group cannot be changed unless the job is suspended, is finished, or
+            has not committed round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name),
+            g.?template) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?template))
+            ? ''template of a group cannot be changed unless the job is suspended, is finished, or has not committed round
+            1'' : '''', (!has(self.status) || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume) &&
+            !has(self.status.isUncorrectable))) ? '''' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?trainer))
+            ? ''trainer of a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job''
+            : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses)) ? ''torchrunProcesses of a group cannot
+            be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?nodes)) ? ''nodes of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?stateless)
+            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group == g.name), g.?stateless)) ? ''stateless
+            of a group cannot be changed once round 1 is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?backoffLimit)) ? ''backoffLimit of a group cannot be changed once round 1 is committed,
+            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group ==
+            g.name), g.?training.?batchSize)) ? ''training.batchSize of a group cannot be changed once round 1 is committed,
+            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses) && g.gpus
+            > 1 ? g.gpus : 1)) ? ''gpus of a group cannot be changed, since it sets the number of ranks, and each has stored
+            its own shard'' : '''', ''cannot be changed once round 1 is committed, or privacy depends on it; create a new
+            job''].filter(m, m != '''')[0]'
           reason: FieldValueForbidden
           fieldPath: .spec.clientGroups
         - rule: '[self.?spec.?code.?git] == [oldSelf.?spec.?code.?git] || !has(self.status) || (self.status.?rounds.?committed.orValue(0)

@@ -103,7 +103,9 @@ class GpuCluster(SimulatedCluster):
             node = next((name for name in matches if free[name] >= gpus_of(pod)), None)
             if node is not None:
                 free[node] -= gpus_of(pod)
-                bound = {**pod, "spec": {**pod["spec"], "nodeName": node}, "status": {"phase": "Pending"}}
+                scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": now().isoformat()}
+                status = {"phase": "Pending", "conditions": [scheduled]}
+                bound = {**pod, "spec": {**pod["spec"], "nodeName": node}, "status": status}
                 self.api._store(PODS, bound, uid_of(pod))
                 self.loop.call_later(self.rng.random() * START_SECONDS, self._begin, bound)
             elif "status" not in pod:

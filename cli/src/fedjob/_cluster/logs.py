@@ -79,11 +79,15 @@ def _deleted_logs(
 ) -> Iterator[LogLine]:
     """Yield the saved logs of other pods than those `shown`. If there is none, say why, unless the caller `waits`."""
     records = [ended for ended in job.status.ended_pods or () if ended.log and which.matches(ended.role, ended.index)]
-    shown_uids = {pod["metadata"]["uid"] for pod in shown} | {pod_uid(record.uid) for record in records}
+    shown_uids = {pod["metadata"]["uid"] for pod in shown}
+    # The record of a client with several nodes has the id of its first pod, but the log of the one that failed.
+    recorded = {(pod_uid(record.uid), _recorded_pod(job, record)) for record in records}
+    further_names = {_recorded_pod(job, record) for record in records if record.node}
     shown_roles = {pod["metadata"]["labels"].get(ROLE_LABEL) for pod in shown} | {record.role for record in records}
     expects_deleted_pods = is_finished(job.status) or job.spec.suspend or has_on_demand_pods(job.spec)
     try:
         saved = [log for log in read_saved(source, job, which) if log.uid not in shown_uids]
+        saved = [log for log in saved if (log.uid, log.pod) not in recorded and log.pod not in further_names]
     except ClusterError as error:
         leaves_nothing_to_show = not shown_roles and not waits
         if expects_deleted_pods or leaves_nothing_to_show:
@@ -128,10 +132,13 @@ def saved_logs(job: FederatedJob, which: ProgramFilter, *, tail: int) -> Iterato
 
 def saved_log(job: FederatedJob, record: EndedPod, *, tail: int) -> list[LogLine]:
     """Return why a deleted pod ended, and its last lines."""
-    name = pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal)
-    program = f"pod/{name}/{record.container or PodRole.CLIENT}, deleted"
+    program = f"pod/{_recorded_pod(job, record)}/{record.container or PodRole.CLIENT}, deleted"
     lines = last_lines((record.log or "").splitlines(), tail)
     return [LogLine(program, line) for line in (f"{record.reason}: {record.message}", *lines)]
+
+
+def _recorded_pod(job: FederatedJob, record: EndedPod) -> str:
+    return pod_name(job.metadata.name, PodRole(record.role), record.index, record.ordinal, record.node or 0)
 
 
 def followed_logs(source: ClusterJob, which: ProgramFilter, *, tail: int) -> Iterator[LogLine]:

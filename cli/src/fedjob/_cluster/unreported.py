@@ -62,10 +62,12 @@ def of_pods(job: FederatedJob, pods: list[Document], now: datetime) -> Iterator[
     current = job.status.current_round
     round_start = current.started_at if current and current.started_at else now
     views = [(pod, document["spec"]) for document in pods if (pod := view(document))]  # skips pods of no job
-    ready = {(pod.role, pod.index) for pod, _ in views if pod.phase is PodPhase.READY}
+    ready = {(pod.role, pod.index, pod.node) for pod, _ in views if pod.phase is PodPhase.READY}
     for pod, spec in views:
         subject = program_title(job, pod.role, pod.index)
-        exit_matters = pod.since >= round_start or (pod.role, pod.index) not in ready
+        if pod.node:
+            subject += f", node {pod.node}"
+        exit_matters = pod.since >= round_start or (pod.role, pod.index, pod.node) not in ready
         cause = pod.waiting
         if not cause and exit_matters:
             cause = pod.exit

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import Document, dump
+from fedjob_protocol._policy.script_commands import processes_per_node
 
 ALWAYS: Final = re.compile(
     r"spec\.(?:suspend|rounds|inputs|stop|serve|activeDeadlineSeconds|startupDeadlineSeconds|ttlSecondsAfterFinished"
@@ -227,12 +228,20 @@ class _Merge:
 
     def _groups(self, accepted: list[Document], edited: list[Document]) -> list[Document]:
         groups = [self._value(f"{GROUPS}[{index}]", group, edited[index]) for index, group in enumerate(accepted)]
+        for index, (before, group) in enumerate(zip(accepted, groups, strict=True)):
+            if _processes(before) != _processes(group):  # each rank has stored its own shard
+                groups[index] = {**group, "gpus": before.get("gpus", 0)}
+                self.ignored.append(f"{GROUPS}[{index}].gpus")
         added = edited[len(accepted) :]
         if self.takes_pending:
             return [*groups, *added]
         if added:
             self.ignored.append(GROUPS)
         return groups
+
+
+def _processes(group: Document) -> int | None:
+    return processes_per_node(group.get("torchrunProcesses"), nodes=group.get("nodes"), gpus=group.get("gpus", 0))
 
 
 def _only_swaps_keys(accepted: object, edited: object) -> bool:

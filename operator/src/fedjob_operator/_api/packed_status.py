@@ -22,11 +22,11 @@ PACKED: Final = frozenset(
     currentRound.selected currentRound.startedAt currentRound.turns currentRound.wereSilent divergence edits
     extendedAfter failedAttempts federation.admittedAt federation.analysis federation.approvedRounds federation.code
     federation.continuedAt federation.hasReport federation.initFrom federation.isPublished federation.keys
-    federation.name givingWay.continuedAt gpus images initialDigest keptModels keyId lastImprovement localBaseline
-    modelSize origin participation podTallies recentRounds releasedAt results.failures results.ordinal
-    results.specDigest results.trainingEnd secureSum serving.model startup stoppedPods survey.classNames survey.classes
-    survey.clients survey.dataSet survey.digest survey.notes suspendedSeconds term utilization volume.claims
-    volume.jobUid volume.recovery
+    federation.name givingWay.continuedAt gpus halfPlaced images initialDigest keptModels keyId lastImprovement
+    localBaseline modelSize origin participation podTallies recentRounds releasedAt results.failures
+    results.ordinal results.specDigest results.trainingEnd secureSum serving.model startup stoppedPods survey.classNames
+    survey.classes survey.clients survey.dataSet survey.digest survey.notes suspendedSeconds term utilization
+    volume.claims volume.jobUid volume.recovery
     """.split()  # noqa: SIM905 - as a list, it would take a hundred lines
 )
 """Fields that are always packed. The CRD's rules and columns cannot read them."""

@@ -285,6 +285,11 @@ def processes_of(group: ClientGroup) -> int | None:
     return processes_per_node(group.torchrun_processes, nodes=group.nodes, gpus=group.gpus)
 
 
+def nodes_of(group: ClientGroup) -> int:
+    """Return the number of pods that each client of a group has."""
+    return group.nodes or 1
+
+
 def scripts_of(spec: FederatedJobSpec) -> dict[int, ScriptCommand]:
     """Return the command of each group whose trainer is a script, by the position of the group."""
     commands = enumerate(map(script_of, spec.client_groups))
@@ -300,7 +305,8 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     """Return who evaluates: the clients instead of an evaluator if only they have the data or the whole model."""
     if built_in_model(spec).outcome is Outcome.NONE:
         return ()
-    if spec.model.exclude and spec.evaluation.modes:
+    needs_clients = spec.model.exclude or nodes_of(spec.client_groups[0]) > 1  # the evaluator is a single pod
+    if needs_clients and spec.evaluation.modes:
         return (EvaluationMode.CLIENTS,)
     has_shared_file = spec.data is not None and (spec.data.path or spec.data.claim_name) is not None
     evaluator_has_data = spec.evaluation.data is not None or has_shared_file
@@ -309,6 +315,12 @@ def evaluation_modes(spec: FederatedJobSpec) -> tuple[EvaluationMode, ...]:
     if not traits(spec).trains or is_surveyed(spec, spec.client_groups[0]):
         return (EvaluationMode.CLIENTS,)
     return spec.evaluation.modes
+
+
+def asks_for_evaluator(spec: FederatedJobSpec) -> bool:
+    """Return whether a manifest means the evaluator, rather than only having it by default."""
+    evaluation = spec.evaluation
+    return len(evaluation.modes) > 1 or (evaluation.data is not None and EvaluationMode.EVALUATOR in evaluation.modes)
 
 
 def evaluates_initial_model(spec: FederatedJobSpec) -> bool:

@@ -370,7 +370,8 @@ class Evaluation(Message):
     modes: tuple[EvaluationMode, ...] = Field(default=(EvaluationMode.EVALUATOR,), max_length=2)
     """Evaluator (a client program with held-out data that does not train), Clients (each on its own held-out data; the
     result is the mean weighted by examples), or both: then the clients' metrics have names like `clients/accuracy`. An
-    empty list disables evaluation. Default Evaluator; if only the clients have tables, they evaluate instead."""
+    empty list disables evaluation. Default Evaluator; if only the clients have tables, or the first group has several
+    nodes, they evaluate instead."""
     deadline_seconds: Seconds = 600
     """Time limit of an evaluation in seconds. After that, training continues unless `stop` needs the result. With
     clientPods PerRound, clients evaluate in turns, and the time starts again with each turn. Default 600."""

@@ -36,6 +36,7 @@ from fedjob_operator._api.status_pods import (
     Correction,
     EndedPod,
     Gpus,
+    HalfPlaced,
     Images,
     LayoutEntry,
     PodTally,
@@ -146,6 +147,8 @@ class FederatedJobStatus(Answer):
     """Failed pods that are deleted to free their resources. They count like failed pods that are kept."""
     stopped_pods: tuple[StoppedPod, ...] | None = Field(default=None, max_length=MAX_STOPPED_PODS, exclude_if=is_absent)
     """The last 5 pods that have failed, or that were stopped or refused, oldest first."""
+    half_placed: tuple[HalfPlaced, ...] | None = Field(default=None, max_length=MAX_CLIENTS, exclude_if=is_absent)
+    """Clients with several nodes that have released their pods, until all their new ones are scheduled."""
     pod_tallies: tuple[PodTally, ...] | None = Field(default=None, max_length=MAX_CLIENTS + 8, exclude_if=is_absent)
     """Counts of failures for programs that have lost pods to the cluster, or have recovered from failures."""
     accepted_by: Text | None = None

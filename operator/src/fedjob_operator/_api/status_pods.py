@@ -42,7 +42,7 @@ class ReplacedClient(Answer):
 
 
 class EndedPod(Answer):
-    """A failed pod that is deleted because a container in it kept running."""
+    """A failed pod that is deleted because a container in it, or another pod of its client, kept running."""
 
     role: Literal["client", "evaluator"]
     """Role of the pod."""
@@ -58,6 +58,10 @@ class EndedPod(Answer):
     """Machine-readable reason in CamelCase."""
     message: Text
     """Human-readable explanation."""
+    node: Annotated[int, Whole(1, 63)] | None = Field(default=None, exclude_if=is_absent)
+    """Number of the client's further node that failed."""
+    is_disruption: Bool | None = Field(default=None, exclude_if=is_absent)
+    """True if the cluster has ended the pod."""
     container: Text | None = None
     """Name of the sidecar that failed; unset if the client did."""
     log: str | None = Field(default=None, max_length=MAX_LOG)
@@ -102,6 +106,23 @@ class PodTally(Answer):
     """End of that pod's unique id."""
     is_unused: Bool | None = None
     """True if nodes have refused all pods below that ordinal, so that the program has never run."""
+
+
+class HalfPlaced(Answer):
+    """A client with several nodes whose pods were deleted, since only some of them were scheduled."""
+
+    index: Index
+    """Index of the client."""
+    uid: Text
+    """Identity of those pods."""
+    count: Counter
+    """Number of such releases in a row. The pause grows with it."""
+    retry_at: Time
+    """Time at which the client gets new pods."""
+    reason: Text
+    """Machine-readable reason why a pod was not scheduled, in CamelCase."""
+    message: Text
+    """Human-readable explanation."""
 
 
 class SilentClient(Answer):

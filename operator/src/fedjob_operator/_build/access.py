@@ -66,7 +66,7 @@ def pod_secret(job: FederatedJob, job_key: str, role: str, index: int) -> Docume
         for party in parties:
             data[_entry_name(IDENTITY_VARIABLE, PodRole.CLIENT, party)] = identity_secret(job_key, party)
     data |= _certificates(job, Authority(job_key), pods)
-    return _secret(job, pod_secret_name(job, role, index), data)
+    return immutable_secret(job, pod_secret_name(job, role, index), data)
 
 
 def _certificates(job: FederatedJob, authority: Authority, pods: list[tuple[str, int]]) -> dict[str, str]:
@@ -91,7 +91,7 @@ def token_secret(job: FederatedJob, job_key: str, purpose: str) -> Document:
     is_for_servers = purpose == PREDICT_SECRET
     key = pod_environment(job_key, SERVER_ROLE, 0)[TOKEN_VARIABLE] if is_for_servers else aggregator_key(job_key)
     data = {TOKEN_KEY: credential(key, purpose), AUTHORITY_KEY: Authority(job_key).certificate()}
-    return _secret(job, secret_name(job, purpose), data)
+    return immutable_secret(job, secret_name(job, purpose), data)
 
 
 def bundle_secret(job: FederatedJob, job_key: str) -> Document:
@@ -103,7 +103,7 @@ def bundle_secret(job: FederatedJob, job_key: str) -> Document:
         TOKEN_VARIABLE: credential(job_key, pod_holder(PodRole.CODE, 0)),
         TLS_POD_VARIABLE: authority.issue(PodRole.CODE, 0),
     }
-    return _secret(job, secret_name(job, BUNDLE_READER), data)
+    return immutable_secret(job, secret_name(job, BUNDLE_READER), data)
 
 
 def bundle_variables(job: FederatedJob) -> list[Document]:
@@ -159,5 +159,6 @@ def _entry_name(variable: str, role: str, index: int) -> str:
     return f"{role}-{index}_{variable}"
 
 
-def _secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
+def immutable_secret(job: FederatedJob, name: str, data: dict[str, str]) -> Document:
+    """Return a Secret of the job that cannot be changed."""
     return owned(job, "v1", "Secret", name, type="Opaque", immutable=True, stringData=data)

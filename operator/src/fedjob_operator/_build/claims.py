@@ -54,8 +54,8 @@ def _claim(job: FederatedJob, name: str, spec: Document, *, has_rounds: bool) ->
     return claim
 
 
-def client_claims(job: FederatedJob, index: int, *, has_rounds: bool = False) -> dict[str, Document]:
-    """Return the claims of a client, by the name of the volume in pod templates. They are retained like the model.
+def client_claims(job: FederatedJob, index: int, node: int = 0, *, has_rounds: bool = False) -> dict[str, Document]:
+    """Return the claims of a client's pod, by the name of the volume in templates. They are retained like the model.
 
     They are defined by the ``volumeClaimTemplates`` of its group, which may replace the one for the state folder.
     """
@@ -67,7 +67,7 @@ def client_claims(job: FederatedJob, index: int, *, has_rounds: bool = False) ->
         metadata = as_object(template.get("metadata"))
         volume = str(metadata.get("name") or f"volume-{position}")
         extra = {key: as_object(metadata.get(key)) for key in ("labels", "annotations") if metadata.get(key)}
-        name = client_claim_name(job, volume, index)
+        name = client_claim_name(job, volume, index, node)
         claim = _claim(job, name, dict(as_object(template.get("spec"))), has_rounds=has_rounds)
         claims[volume] = merged({"metadata": extra}, claim)
     return claims

@@ -12,7 +12,7 @@ from fedjob_operator._api.federation_resource import Federation
 from fedjob_operator._api.status_edits import Restart
 from fedjob_operator._api.types import Document
 from fedjob_operator._api.v1alpha1 import GROUP, INDEX_LABEL, JOB_LABEL, JOB_UID_LABEL, ROLE_LABEL, FederatedJob
-from fedjob_operator._core.state.clients import client_group
+from fedjob_operator._core.state.clients import client_group, node_suffix
 from fedjob_operator._core.state.observed import PodRole
 
 MANAGED_BY_LABEL: Final = "app.kubernetes.io/managed-by"
@@ -29,6 +29,12 @@ KEY_LABEL: Final = f"{GROUP}/key"
 CORRECTION_LABEL: Final = f"{GROUP}/correction"
 """Number of the job's corrections when a pod was created; absent if there were none."""
 GROUP_LABEL: Final = f"{GROUP}/group"
+NODE_LABEL: Final = f"{GROUP}/node"
+"""In a client with several nodes: the number of the pod among them, from 0."""
+NODES_LABEL: Final = f"{GROUP}/nodes"
+"""In a client with several nodes: the number of its pods."""
+FIRST_POD_LABEL: Final = f"{GROUP}/first-pod"
+"""On a client's further pod: the unique id of the first pod, with which it starts and ends."""
 SERVER_ROLE: Final = "server"
 """Value of `ROLE_LABEL` of a complete job's model servers, which belong to a Deployment."""
 CLIENT_CONTAINER: Final = "client"
@@ -68,13 +74,13 @@ def claim_name(job: FederatedJob, index: int = 0) -> str:
     return job.spec.aggregator.storage.claim_name or f"{prefix}{PodRole.AGGREGATOR}-{index}"
 
 
-def client_claim_name(job: FederatedJob, volume: str, index: int) -> str:
-    """Return the name of a client's claim.
+def client_claim_name(job: FederatedJob, volume: str, index: int, node: int = 0) -> str:
+    """Return the name of the claim of a client's pod.
 
     It has the name and the unique id of the job that began the training, so a restored job finds it again.
     """
     first_job = job.status.volume.job if job.status.volume else job.metadata.name
-    return f"{claim_prefix(first_job, job.training_uid, job.restart)}{volume}-{index}"
+    return f"{claim_prefix(first_job, job.training_uid, job.restart)}{volume}-{index}{node_suffix(node)}"
 
 
 def claim_prefix(first_job: str, training_uid: str, restart: Restart | None) -> str:

@@ -51,6 +51,7 @@ from fedjob_operator._build.names import (
     selecting_labels,
     service_host,
 )
+from fedjob_operator._build.nodes import node_labels, node_variables
 from fedjob_operator._build.pod_parts import (
     annotations_of,
     http_probe,
@@ -83,23 +84,24 @@ DATA_FOLDER: Final = "/data"
 _CLAIM_VOLUME: Final = "fedjob-data"
 
 
-def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
-    """Return the pod that an action creates for an accepted job.
+def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings, node: int = 0) -> Document:
+    """Return the pod that an action creates for an accepted job; for a client with several nodes, that of ``node``.
 
     Raises:
         ValueError: The spec has values that no client accepts, or a template is invalid or requests something that the
             settings do not allow.
     """
-    pod = _preparing_pod(job, settings) if action.role is PodRole.CODE else _templated_pod(job, action, settings)
+    is_preparing = action.role is PodRole.CODE
+    pod = _preparing_pod(job, settings) if is_preparing else _templated_pod(job, action, settings, node)
     is_aggregator = action.role is PodRole.AGGREGATOR
     annotations = {READER_SECRET_ANNOTATION: secret_name(job, READER_SECRET)} if is_aggregator else {}
     # Templates cannot change the identity and the owner of a pod.
     template_metadata = as_object(pod.get("metadata"))
-    name = pod_name(job.metadata.name, action.role, action.index, action.ordinal)
+    name = pod_name(job.metadata.name, action.role, action.index, action.ordinal, node)
     pod = owned(job, "v1", "Pod", name, spec=pod["spec"])
     metadata = pod["metadata"]
     queue_labels, queue_annotations = queue_metadata(job, action)
-    identity_labels = pod_labels(job, action.role, action.index, action.ordinal)
+    identity_labels = pod_labels(job, action.role, action.index, action.ordinal) | node_labels(job, action, node)
     metadata["labels"] = {**queue_labels, **as_object(template_metadata.get("labels")), **identity_labels}
     if template_metadata.get("finalizers"):
         metadata["finalizers"] = template_metadata["finalizers"]
@@ -108,7 +110,7 @@ def build_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Do
     return pod
 
 
-def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) -> Document:
+def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings, node: int = 0) -> Document:
     """Return the spec of a pod, with the metadata of its templates."""
     if action.role is PodRole.AGGREGATOR:
         body = _aggregator(job, action, settings)
@@ -119,15 +121,15 @@ def _templated_pod(job: FederatedJob, action: CreatePod, settings: JobSettings) 
         template = job.spec.results.template
     else:
         section = job.spec.evaluation if action.role is PodRole.EVALUATOR else client_group(job, action.index)
-        body = _client(job, action, settings, section)
+        body = _client(job, action, settings, section, node)
         template = section.template
-        body["containers"][0]["env"] += env_entries(_gpu_variables(section))
+        body["containers"][0]["env"] += env_entries(_gpu_variables(section)) + node_variables(job, action, node)
     # The operator replaces clients itself; an aggregator also serves the model without an operator.
     body["restartPolicy"] = "Always" if action.role is PodRole.AGGREGATOR else "Never"
-    pod = _with_templates(job, body, template, settings, role=action.role, index=action.index)
+    pod = _with_templates(job, body, template, settings, role=action.role, index=action.index, node=node)
     if action.role in (PodRole.CLIENT, PodRole.EVALUATOR):
         check_needs(pod, section)
-        claim = client_claims(job, action.index).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
+        claim = client_claims(job, action.index, node).get(STATE_VOLUME) if action.role is PodRole.CLIENT else None
         pod["spec"] = with_state_volume(pod["spec"], claim["metadata"]["name"] if claim else None)
     return pod
 
@@ -204,6 +206,7 @@ def _with_templates(
     *,
     role: str,
     index: int,
+    node: int = 0,
 ) -> Document:
     """Return a pod with its credentials, and with the templates of all jobs and of this one merged over it.
 
@@ -211,7 +214,7 @@ def _with_templates(
         ValueError: The spec or the container of the program is missing, invalid or not allowed.
     """
     generated_container = spec["containers"][0]
-    if role != PodRole.RESULTS:  # that pod serves nothing, and has a reader's credentials
+    if role != PodRole.RESULTS and node == 0:  # the writer of results and further nodes have lesser credentials
         generated_container["env"] += credential_variables(job, role, index)
     job_name = f"{job.metadata.namespace}/{job.metadata.name}"
     generated_container["env"] += env_entries(log_variables(settings, job=job_name, role=role, index=index))
@@ -235,7 +238,9 @@ def _store_secret(job: FederatedJob, role: str) -> str | None:
     return job.spec.object_store.secret_ref.name
 
 
-def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, section: ClientGroup | Evaluation) -> Document:
+def _client(
+    job: FederatedJob, action: CreatePod, settings: JobSettings, section: ClientGroup | Evaluation, node: int
+) -> Document:
     continues_earlier_job = job.status.volume is not None
     init_from = job.spec.model.init_from
     model_file = None
@@ -246,7 +251,7 @@ def _client(job: FederatedJob, action: CreatePod, settings: JobSettings, section
     # A stopped client must not exit with 0. The kubelet would drop its reason for the stop, and Kueue only accepts
     # replacements for failed pods.
     container["env"].append({"name": STOPPED_EXIT_CODE_VARIABLE, "value": str(128 + SIGTERM)})
-    claims = client_claims(job, action.index) if action.role is PodRole.CLIENT else {}
+    claims = client_claims(job, action.index, node) if action.role is PodRole.CLIENT else {}
     has_ledger = differential(job.spec.privacy, PrivacyUnit.RECORD)
     templates = client_group(job, action.index).volume_claim_templates
     has_state_template = any(as_object(template.get("metadata")).get("name") == STATE_VOLUME for template in templates)

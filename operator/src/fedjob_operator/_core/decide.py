@@ -77,8 +77,15 @@ from fedjob_operator._core.scheduling.disruptions import awaiting_verdicts, with
 from fedjob_operator._core.scheduling.ended_pods import record_ended, with_recorded
 from fedjob_operator._core.scheduling.giving_way import await_gpus, contending, with_trial
 from fedjob_operator._core.scheduling.gpu_use import device_rechecks, fail_without_gpus, with_gpu_failures
+from fedjob_operator._core.scheduling.half_placed import next_release, with_releases
 from fedjob_operator._core.scheduling.leadership import appointments, lead
-from fedjob_operator._core.scheduling.pods import for_aggregators, listening, plan_pods, replace_uncallable
+from fedjob_operator._core.scheduling.pods import (
+    for_aggregators,
+    listening,
+    plan_pods,
+    replace_uncallable,
+    with_survivors_deleted,
+)
 from fedjob_operator._core.scheduling.readiness import observe, observe_aggregators
 from fedjob_operator._core.scheduling.replacements import with_replacements
 from fedjob_operator._core.scheduling.silence import follow_pulses
@@ -142,7 +149,8 @@ def decide(job: FederatedJob, seen: Observed, now: datetime, *, platform: Platfo
     if step is None:
         step = _decide_job(context)
         step = replace(step, status=with_spec_record(context, step.status))
-    return record_ended(context, seen.pods, step).waking(verdicts_due)
+    step = record_ended(context, seen.pods, step)
+    return with_survivors_deleted(seen, step).waking(verdicts_due)
 
 
 def _rival_expected_until(seen: Observed, platform: Platform) -> datetime | None:
@@ -299,6 +307,9 @@ def _train(context: Context) -> Step:
     status = with_trial(context)
     if status is not context.status:  # giving way to another job is stored before any pod is deleted
         return Step(status=status)
+    status = with_releases(context)
+    if status is not context.status:  # so is the release of half a client
+        return Step(status=status)
 
     # A round may proceed only if the clients have distinct rows, and the same columns, classes and base model.
     step = compare_rows(context) or compare_columns(context) or compare_announced(context) or _advance(context)
@@ -315,7 +326,7 @@ def _train(context: Context) -> Step:
     step = replace(step, status=status, actions=actions)
     step = with_tallies(context, step)
     step = contending(context, listening(context, follow_pulses(context, step)))
-    return step.waking(context.pods.wake_at).waking(active_until(context, status))
+    return step.waking(context.pods.wake_at).waking(next_release(context)).waking(active_until(context, status))
 
 
 def _deliver(context: Context) -> Step:

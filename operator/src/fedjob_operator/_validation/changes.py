@@ -16,6 +16,7 @@ from fedjob_operator._api.resolve import (
     group_capacity,
     grown_layout,
     has_flower_app,
+    processes_of,
     script_of,
     traits,
 )
@@ -24,6 +25,7 @@ from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.types import MAX_GROUPS, dump
 
+SETS_RANKS: Final = "cannot be changed, since it sets the number of ranks, and each has stored its own shard"
 _OWN_DATA: Final = "add a group whose data have their own name"
 _ABSENT: Final = object()
 
@@ -81,6 +83,8 @@ def _group_changes(
     old_size, new_size = (group.training and group.training.batch_size for group in (old, new))
     if old_size != new_size:
         yield Problem(f"{path}.training.batchSize", "cannot be changed; localSteps and epochs can")
+    if processes_of(old) != processes_of(old.model_copy(update={"gpus": new.gpus})):
+        yield Problem(f"{path}.gpus", SETS_RANKS)
     if new.external:
         yield from _member_changes(f"{path}.external.members", _listed_members(old), new, capacity)
     elif group_capacity(new) > capacity and (cause := _why_no_more_clients(spec, new, is_added=False)):

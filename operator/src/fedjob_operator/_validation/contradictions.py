@@ -19,6 +19,7 @@ from fedjob_operator._api.objective import reversed_objective
 from fedjob_operator._api.problems import Problem, field_names
 from fedjob_operator._api.resolve import (
     algorithm_title,
+    asks_for_evaluator,
     built_in_data,
     clients_per_round,
     data_name_path,
@@ -33,7 +34,7 @@ from fedjob_operator._api.resolve import (
     traits,
 )
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec, built_in_model_name
-from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, EvaluationMode, OnSilence, count_of
+from fedjob_operator._api.types import MAX_CLIENTS, Checkpoint, OnSilence, count_of
 from fedjob_operator._validation.code import code_contradictions
 from fedjob_operator._validation.federation import federation_contradictions, site_pod_contradictions
 from fedjob_operator._validation.gpus import gpu_contradictions
@@ -316,10 +317,7 @@ def _evaluation_problems(spec: FederatedJobSpec) -> Iterator[Problem]:
     if message := reversed_objective(spec):
         yield Problem("spec.objective.mode", message)
     if spec.model.exclude:
-        asks_for_evaluator = len(spec.evaluation.modes) > 1 or (
-            spec.evaluation.data is not None and EvaluationMode.EVALUATOR in spec.evaluation.modes
-        )
-        if asks_for_evaluator:
+        if asks_for_evaluator(spec):
             yield Problem("spec.evaluation.modes", NO_PERSONAL_EVALUATOR)
         if spec.serve.replicas:
             yield Problem("spec.serve.replicas", NO_PERSONAL_SERVERS)

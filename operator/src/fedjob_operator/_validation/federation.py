@@ -19,6 +19,7 @@ from fedjob_operator._api.resolve import (
     is_secure,
     min_clients,
     min_reports,
+    nodes_of,
     project_of,
     sites_of,
     traits,
@@ -134,6 +135,7 @@ def _evaluator_lacks_data(spec: FederatedJobSpec, group: ClientGroup) -> bool:
     evaluation = spec.evaluation
     has_own_settings = evaluation.data is not None or evaluation.template is not None
     follows_sites = len(spec.client_groups) == 1 and EvaluationMode.EVALUATOR in evaluation.modes
+    follows_sites &= nodes_of(group) == 1  # otherwise the sites evaluate
     return follows_sites and not has_own_settings and any(CLAIM_FOLDER in argument for argument in group.args or ())
 
 

@@ -9,7 +9,15 @@ from collections.abc import Iterator
 from typing import Final
 
 from fedjob_operator._api.problems import Problem
-from fedjob_operator._api.resolve import algorithm_title, evaluation_modes, has_on_demand_pods, scripts_of, traits
+from fedjob_operator._api.resolve import (
+    algorithm_title,
+    asks_for_evaluator,
+    evaluation_modes,
+    has_on_demand_pods,
+    nodes_of,
+    scripts_of,
+    traits,
+)
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.types import EvaluationMode, dump
 from fedjob_protocol._privacy.settings import PrivacyUnit, differential
@@ -19,6 +27,9 @@ from fedjob_protocol.config import Device
 
 ONLY_FOR_SCRIPTS: Final = "is only for a script; set trainer to one, such as train.py, or remove it"
 NO_HOSTS: Final = "must be 1, since each client runs the script in a process of its own; remove it"
+NO_EVALUATOR_FOR_NODES: Final = (
+    "has Evaluator, which is one pod, but would run the first group's script of several nodes; set it to [Clients]"
+)
 NO_SERVERS: Final = "must be 0, since a script cannot predict; get the model with `fedjob model pull`"
 NO_WEIGHT_RATIO: Final = (
     "needs the numbers of examples before a round, which scripts and clientPods PerRound do not tell; "
@@ -36,8 +47,12 @@ def script_contradictions(spec: FederatedJobSpec) -> Iterator[Problem]:
             yield Problem(f"{path}.args", ONLY_FOR_SCRIPTS)
         if group.torchrun_processes is not None and not has_script:
             yield Problem(f"{path}.torchrunProcesses", ONLY_FOR_SCRIPTS)
+        if nodes_of(group) > 1 and not has_script:
+            yield Problem(f"{path}.nodes", ONLY_FOR_SCRIPTS)
         if has_script and group.clients_per_pod not in (None, 1):
             yield Problem(f"{path}.clientsPerPod", NO_HOSTS)
+    if nodes_of(spec.client_groups[0]) > 1 and asks_for_evaluator(spec):
+        yield Problem("spec.evaluation.modes", NO_EVALUATOR_FOR_NODES)
     if spec.serve.replicas and is_script(spec.client_groups[0].trainer):  # the servers have that group's trainer
         yield Problem("spec.serve.replicas", NO_SERVERS)
     limits_by_median = spec.strategy.max_weight_ratio and spec.strategy.weighting is Weighting.EXAMPLES

@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fedjob_protocol._privacy.credentials import AGGREGATOR, certified_name, pod_holder, tls_secret
@@ -83,25 +83,38 @@ class Authority:
         certificate = self._signed(builder).public_bytes(Encoding.DER)
         return (b64encode(_pkcs8(key)) + b" " + b64encode(certificate)).decode()
 
+    def node_key(self, index: int) -> str:
+        """Return the key that the nodes of one client share, with a certificate for both ends of TLS, as PEM.
+
+        The certificate is self-signed, so no pod of the job accepts it, except those that have the key.
+        """
+        key = self._derived_key(f"nodes/{index}")
+        name = _name(f"nodes-{index}")
+        uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
+        builder = self._builder(key, name, issuer=name).add_extension(uses, critical=False)
+        private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        return (private + self._signed(builder, key).public_bytes(Encoding.PEM)).decode()
+
     def _derived_key(self, holder: str) -> _Key:
         secret = int.from_bytes(tls_secret(self._job_key, f"p256/{holder}"))
         private_value = secret % (_P256_ORDER - 1) + 1  # a valid key is from 1 to the order less 1
         return ec.derive_private_key(private_value, ec.SECP256R1())
 
-    def _signed(self, builder: x509.CertificateBuilder) -> x509.Certificate:
+    def _signed(self, builder: x509.CertificateBuilder, key: _Key | None = None) -> x509.Certificate:
+        key = key or self._key
         try:
-            return builder.sign(self._key, SHA256(), ecdsa_deterministic=True)
+            return builder.sign(key, SHA256(), ecdsa_deterministic=True)
         except (TypeError, UnsupportedAlgorithm):
             # cryptography 44, which Flower 1.22 demands, or OpenSSL before 3.2. Only the signature differs, so the
             # certificates of two operators still verify each other.
-            return builder.sign(self._key, SHA256())
+            return builder.sign(key, SHA256())
 
-    def _builder(self, key: _Key, subject: x509.Name) -> x509.CertificateBuilder:
+    def _builder(self, key: _Key, subject: x509.Name, issuer: x509.Name | None = None) -> x509.CertificateBuilder:
         public = key.public_key()
         # The serial number must be positive, unique and reproducible, so it comes from the key.
         coordinate = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)[-32:]
         return x509.CertificateBuilder(
-            issuer_name=self._name,
+            issuer_name=issuer or self._name,
             subject_name=subject,
             public_key=public,
             serial_number=int.from_bytes(coordinate[:8]) + 1,

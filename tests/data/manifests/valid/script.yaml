@@ -7,3 +7,4 @@ spec:
   clientGroups:
   - {name: plain, replicas: 2, trainer: train.py, clientsPerPod: 1}
   - {name: parallel, replicas: 1, trainer: 3d-unet/run-ddp.py, args: [--lr, "0.1", "", $(HOME)], torchrunProcesses: 2}
+  - {name: sharded, replicas: 1, trainer: train.py, nodes: 2, gpus: 8}

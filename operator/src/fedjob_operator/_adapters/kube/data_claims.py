@@ -4,16 +4,16 @@ A pod whose claim is missing would only wait, while the job's other pods hold th
 """
 
 from collections import Counter
-from math import ceil
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import CLAIMS, EVENTS, meta, uid_of
 from fedjob_operator._adapters.kube.hold_ups import EVENTS_PER_POD, unprovisioned
 from fedjob_operator._api.data_claims import data_of_programs
-from fedjob_operator._api.resolve import has_on_demand_pods
+from fedjob_operator._api.resolve import has_on_demand_pods, nodes_of
 from fedjob_operator._api.types import Document, as_object
 from fedjob_operator._api.v1alpha1 import FederatedJob
-from fedjob_operator._core.state.clients import clients_per_pod, needs_evaluator
+from fedjob_operator._core.state.clients import group_pods, needs_evaluator
+from fedjob_protocol._messages.group_data import effective_data
 
 
 async def claim_problem(api: KubeClient, job: FederatedJob) -> str | None:
@@ -23,7 +23,7 @@ async def claim_problem(api: KubeClient, job: FederatedJob) -> str | None:
         claim = await api.get(CLAIMS, namespace, name)
         if claim is None:
             return f"data.claimName: there is no PersistentVolumeClaim {name} in namespace {namespace}"
-        if fault := _fault(claim, 1 if has_on_demand_pods(job.spec) else pods):
+        if fault := _fault(claim, 1 if has_on_demand_pods(job.spec) else pods) or _node_fault(job, name, claim):
             return f"data.claimName: the claim {name} {fault}"
         if as_object(claim.get("status")).get("phase") == "Pending":  # which is normal until a pod uses it
             fields = f"involvedObject.uid={uid_of(claim)},type=Warning"
@@ -35,13 +35,25 @@ async def claim_problem(api: KubeClient, job: FederatedJob) -> str | None:
 
 def _readers(job: FederatedJob) -> Counter[str]:
     """Return the number of pods that mount each claim."""
-    pods = [ceil((group.replicas or 0) / clients_per_pod(group)) for group in job.spec.client_groups]
+    pods = [group_pods(group) for group in job.spec.client_groups]
     pods.append(int(needs_evaluator(job)))
     readers = Counter[str]()
     for data, count in zip(data_of_programs(job.spec).values(), pods, strict=True):
         if data.claim_name and count:
             readers[data.claim_name] += count
     return readers
+
+
+def _node_fault(job: FederatedJob, name: str, claim: Document) -> str | None:
+    """Return why the pods of one client could not mount a claim from several machines."""
+    modes = as_object(claim.get("spec")).get("accessModes") or ()
+    if "ReadOnlyMany" in modes or "ReadWriteMany" in modes:
+        return None
+    for group in job.spec.client_groups:
+        if nodes_of(group) > 1 and effective_data(job.spec.data, group.data).claim_name == name:
+            cause = f"allows one node, but each client of {group.name} has {nodes_of(group)}"
+            return f"{cause}; use a claim with ReadOnlyMany or ReadWriteMany"
+    return None
 
 
 def _fault(claim: Document, pods: int) -> str | None:

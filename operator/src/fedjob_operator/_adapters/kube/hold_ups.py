@@ -50,8 +50,7 @@ def unprovisioned(claim: Document, events: Iterable[Document]) -> Cause:
     lacks_class = "spec" in claim and not as_object(claim["spec"]).get("storageClassName")
     likely_cause = _NO_CLASS if lacks_class else "it is being provisioned"
     why = text(newest.get("message")) or likely_cause
-    name_without_index, _, _ = name_of(claim).rpartition("-")
-    is_client_state = name_without_index.endswith(STATE_VOLUME)
+    is_client_state = f"-{STATE_VOLUME}-" in name_of(claim)
     remedy = f" ({_STATE_REMEDY})" if is_client_state else ""
     message = one_line(f"the volume claim {name_of(claim)} has no volume yet{remedy}: {why}")
     return Cause(reason=Reason.VOLUME_UNAVAILABLE, message=message)

@@ -26,7 +26,7 @@ from fedjob_operator._api.settings import JobSettings
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import owned, unique_name
-from fedjob_operator._core.state.clients import pod_name
+from fedjob_operator._core.state.clients import node_suffix, pod_name
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodLog, PodPhase, PodRole, PodView
 from fedjob_operator._ports import CallError
@@ -73,7 +73,10 @@ class LogSaver:
         self._has_job_finished = self._was_forbidden = self._has_warned = False
 
     async def save(self, job: FederatedJob, pod: PodView) -> None:
-        """Save the log of a pod, or why it cannot be read. A failure must not keep the pod, so none is raised."""
+        """Save the log of each pod, or why it cannot be read. A failure must not keep a pod, so none is raised."""
+        await asyncio.gather(*(self._save(job, part) for part in pod.parts))
+
+    async def _save(self, job: FederatedJob, pod: PodView) -> None:
         if pod.role is PodRole.AGGREGATOR and is_finished(job.status):
             self._has_job_finished = True
             if job.status.completion_time and pod.since > job.status.completion_time:
@@ -82,7 +85,7 @@ class LogSaver:
         try:
             if pod_log := await self._log(job, pod):
                 async with asyncio.timeout(WRITE_SECONDS):
-                    await self._write(job, self._add(pod_log))
+                    await self._write(job, self._add(pod_log, pod.node))
         except (ApiError, TimeoutError) as error:
             level = logging.DEBUG if self._has_warned else logging.WARNING
             self._has_warned = True
@@ -113,7 +116,7 @@ class LogSaver:
         return SavedLog(
             role=pod.role.value,
             index=pod.index,
-            pod=pod_name(job.metadata.name, pod.role, pod.index, pod.ordinal),
+            pod=pod_name(job.metadata.name, pod.role, pod.index, pod.ordinal, pod.node),
             uid=pod_uid(pod.incarnation),
             container=logged_container(pod),
             at=pod.since if pod.phase is PodPhase.EXITED else self.clock(),
@@ -121,9 +124,9 @@ class LogSaver:
             problem=one_line(problem, MAX_PROBLEM),
         )
 
-    def _add(self, entry: SavedLog) -> _Secret:
+    def _add(self, entry: SavedLog, node: int) -> _Secret:
         """Add an entry to the earlier ones of its program; return their Secret."""
-        key = f"{entry.role}-{entry.index}"
+        key = f"{entry.role}-{entry.index}{node_suffix(node)}"
         secret = next((secret for secret in self._secrets if key in secret.data), None)
         if secret is None:
             if not self._secrets or len(self._secrets[-1].data) >= PROGRAMS_PER_SECRET:

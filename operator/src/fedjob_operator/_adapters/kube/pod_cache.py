@@ -14,7 +14,8 @@ hands out, until the pod's Events have been read.
 
 import asyncio
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
@@ -22,11 +23,14 @@ from typing import Final
 from fedjob_operator._adapters.kube.documents import (
     JobKey,
     job_of,
+    label,
     uid_of,
     version_of,
 )
-from fedjob_operator._adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_up, one_line, view
+from fedjob_operator._adapters.kube.node_sets import NodeSet, joined
+from fedjob_operator._adapters.kube.pod_view import WITHOUT_CAUSE, HeldUp, held_up, nodes_in, one_line, view
 from fedjob_operator._api.types import Document
+from fedjob_operator._build.names import FIRST_POD_LABEL
 from fedjob_operator._core.state.observed import Cause, PodPhase, PodView
 from fedjob_protocol._codes.reasons import NO_ROOM
 
@@ -48,12 +52,14 @@ class _Entry:
     verdict: Cause | None = None
     """Cause of a stop that the document does not explain, once the Events have been read."""
     is_node_coming: bool = False
+    node_set: NodeSet | None = None
 
     @property
     def lacks_gpus(self) -> bool:
-        """True if the pod requests GPUs, and the scheduler finds no node for it."""
+        """True if the pod requests GPUs or is one of several of a client, and the scheduler finds no node for it."""
         waiting = self.seen.waiting
-        return self.seen.placement is not None and waiting is not None and waiting.reason in NO_ROOM
+        is_contending = self.seen.placement is not None or self.node_set is not None
+        return is_contending and waiting is not None and waiting.reason in NO_ROOM
 
     @property
     def is_unexplained(self) -> bool:
@@ -88,14 +94,36 @@ class PodCache:
         self._gone: dict[str, None] = {}
         """Unique ids of deleted pods, oldest first."""
         self._ticks = 0
+        self._creating: set[tuple[int, int]] = set()
+        """Index and ordinal of the clients with several nodes whose pods are being created."""
         self.listed = asyncio.Event()
         """Set once the pods have been listed, so that a missing pod does not exist."""
         self.stopped = asyncio.Event()
         """Set when a pod was stopped whose Events have to be read."""
 
     def pods(self) -> tuple[PodView, ...]:
-        """Return the pods; may be called from another thread."""
-        return tuple(entry.view for entry in tuple(self._entries.values()))
+        """Return the pods, those of one client as one; may be called from another thread."""
+        single: list[PodView] = []
+        sets: dict[NodeSet, list[PodView]] = {}
+        for entry in tuple(self._entries.values()):
+            if entry.node_set is None:
+                single.append(entry.view)
+            else:
+                sets.setdefault(entry.node_set, []).append(entry.view)
+        for node_set, pods in sets.items():
+            is_growing = (pods[0].index, pods[0].ordinal) in self._creating
+            single.append(joined(self.key.name, node_set, pods, is_growing=is_growing))
+        return tuple(single)
+
+    @contextmanager
+    def creating(self, index: int, ordinal: int) -> Iterator[None]:
+        """Take the missing pods of a client as yet to come. At any other time, as after a crash, they are lost."""
+        self._creating.add((index, ordinal))
+        try:
+            yield
+        finally:
+            self._creating.discard((index, ordinal))
+            self.changed()
 
     def versions(self) -> dict[str, str]:
         """Return the resource version of each pod, by its unique id."""
@@ -150,6 +178,7 @@ class PodCache:
         else:
             self.without_room.discard(uid)
         hold_up = held_up(document)
+        size = nodes_in(document)
         entry = _Entry(
             seen=seen,
             version=version_of(document),
@@ -158,6 +187,7 @@ class PodCache:
             hold_up_cause=before.hold_up_cause if before and hold_up else None,
             verdict=before.verdict if before else None,
             is_node_coming=before is not None and before.is_node_coming,
+            node_set=NodeSet(first_uid=label(document, FIRST_POD_LABEL) or uid, size=size) if size > 1 else None,
         )
         self._entries[uid] = entry
         if entry.is_unexplained and entry.verdict is None:

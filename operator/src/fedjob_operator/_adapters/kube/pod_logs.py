@@ -39,7 +39,7 @@ def logged_container(pod: PodView) -> str:
 
 async def read_log(login: Login, job: JobKey, pod: PodView) -> PodLog:
     """Return the last lines of a pod's `logged_container`; raise `CallError` if they cannot be read."""
-    name = pod_name(job.name, pod.role, pod.index, pod.ordinal)
+    name = pod_name(job.name, pod.role, pod.index, pod.ordinal, pod.node)
     url = f"{login.server}{PODS.path(job.namespace, name)}/log"
     query = {"container": logged_container(pod), **LIMITS}
     tail = b""

@@ -21,6 +21,8 @@ from fedjob_operator._build.names import (
     FETCH_CONTAINER,
     INSTALL_CONTAINER,
     KEY_LABEL,
+    NODE_LABEL,
+    NODES_LABEL,
     ORDINAL_LABEL,
     POD_GROUP_LABEL,
     container_name,
@@ -39,6 +41,7 @@ from fedjob_protocol._user_code.preparation import STEPS_MODULE
 from fedjob_protocol.wire import printable
 
 MAX_INDEX: Final = 1_000_000
+MAX_NODE: Final = 63
 MAX_POD_GROUP: Final = 10**11
 """Largest id of a group of pods that a queue admits together. Such an id is a time in seconds since 1970."""
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -192,7 +195,20 @@ def _view(document: Document, role: PodRole, index: int, ordinal: int) -> PodVie
         gpus_held=gpus_of(document) if holds_gpus else 0,
         placement=placement_of(document),
         expects_node=bool(pod.status.get("nominatedNodeName")),
+        node=_number(label(document, NODE_LABEL), most=MAX_NODE) or 0,
+        placed_at=_placed_at(pod),
     )
+
+
+def _placed_at(pod: _Pod) -> datetime | None:
+    if not pod.spec.get("nodeName"):
+        return None
+    return time(pod.condition("PodScheduled").get("lastTransitionTime")) or time(pod.meta.get("creationTimestamp"))
+
+
+def nodes_in(document: Document) -> int:
+    """Return the number of pods that a pod's client has."""
+    return _number(label(document, NODES_LABEL), most=MAX_NODE + 1) or 1
 
 
 def held_up(document: Document) -> HeldUp | None:

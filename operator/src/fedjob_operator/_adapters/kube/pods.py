@@ -10,7 +10,8 @@ overwrite what the watch has reported in the meantime.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
@@ -57,7 +58,14 @@ from fedjob_operator._build.access import (
 )
 from fedjob_operator._build.claims import aggregator_claim, client_claims
 from fedjob_operator._build.common_metadata import ObjectMetadata
-from fedjob_operator._build.names import KEY_LABEL, MANAGED_BY_LABEL, MANAGER, SERVER_ROLE, service_name
+from fedjob_operator._build.names import (
+    FIRST_POD_LABEL,
+    KEY_LABEL,
+    MANAGED_BY_LABEL,
+    MANAGER,
+    SERVER_ROLE,
+    service_name,
+)
 from fedjob_operator._build.network import (
     aggregator_service,
     network_policy,
@@ -67,10 +75,11 @@ from fedjob_operator._build.network import (
     server_policy,
     server_service,
 )
+from fedjob_operator._build.nodes import first_node_service, nodes_policy, nodes_secret
 from fedjob_operator._build.pod_parts import GRACE_SECONDS
 from fedjob_operator._build.pods import build_pod, server_deployment
 from fedjob_operator._core.state.actions import CreatePod, DeletePod
-from fedjob_operator._core.state.clients import has_external, needs_evaluator, pod_name
+from fedjob_operator._core.state.clients import has_external, needs_evaluator, node_count, pod_name
 from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import MAX_MESSAGE, PodCheck, PodRole, PodView
 from fedjob_operator._ports import CallError, NameInUseError
@@ -96,6 +105,7 @@ class KubePods:
     def __post_init__(self) -> None:
         self.key = self.cache.key
         self._creating = asyncio.Lock()
+        self._creating_nodes = asyncio.Lock()
         self._created: set[tuple[Kind, str]] = set()
         """Kind and name of the objects that pods need."""
         self._namespace_settings: JobSettings | None = None
@@ -126,18 +136,55 @@ class KubePods:
         self._namespace_settings = None
 
     async def create(self, job: FederatedJob, action: CreatePod) -> None:
-        """Create a pod and the objects that it needs, unless they exist already."""
+        """Create a pod, or those of a client's nodes, and the objects that they need, unless they exist already."""
+        settings = await self._settings_in_namespace()
+        nodes = range(node_count(job, action.role, action.index))
         try:
-            pod = build_pod(job, action, await self._settings_in_namespace())
+            pods = [build_pod(job, action, settings, node) for node in nodes]
         except ValueError as error:
             raise CallError(str(error), code=Reason.INVALID_POD_TEMPLATE) from error
+        for node, pod in enumerate(pods):
+            with self._creation_errors(pod):
+                await self._create_needed(job, action, pod, node)
+        first, *further = pods
+        if not further:
+            await self._create_pod(job, first)
+            return
+        with self._creation_errors(first):
+            await self._connect_nodes(job, action)
+        # The scheduler takes pods in their order, so two clients whose pods alternate could each get half.
+        async with self._creating_nodes:
+            with self.cache.creating(action.index, action.ordinal):
+                first_uid = uid_of(await self._create_pod(job, first))
+                for pod in further:
+                    pod["metadata"]["labels"][FIRST_POD_LABEL] = first_uid
+                    await self._create_pod(job, pod)
+
+    @contextmanager
+    def _creation_errors(self, pod: Document) -> Iterator[None]:
         try:
-            await self._create_needed(job, action, pod)
-            mark = self.cache.mark()
-            self.cache.answered(await self._create(job, PODS, pod, job.status.volume), mark=mark)
+            yield
         except ApiError as error:
             self.failed()
             raise _call_error(f"pod {name_of(pod)} cannot be created", error) from error
+
+    async def _create_pod(self, job: FederatedJob, pod: Document) -> Document:
+        mark = self.cache.mark()
+        with self._creation_errors(pod):
+            created = await self._create(job, PODS, pod, job.status.volume)
+        self.cache.answered(created, mark=mark)
+        return created
+
+    async def _connect_nodes(self, job: FederatedJob, action: CreatePod) -> None:
+        """Create the key and the policy of a client's nodes, and let its Service lead to none of its earlier pods."""
+        await self._create(job, SECRETS, nodes_secret(job, self.job_key, action.index))
+        if self.settings.network is not None:
+            await self._create(job, POLICIES, nodes_policy(job, action.index, self.settings.network))
+        wanted = first_node_service(job, action)
+        service = await self._create(job, SERVICES, wanted)
+        if service["spec"].get("selector") != wanted["spec"]["selector"]:
+            service["spec"]["selector"] = wanted["spec"]["selector"]
+            await self.api.replace(SERVICES, self.key.namespace, service)
 
     async def _settings_in_namespace(self) -> JobSettings:
         async with self._creating:  # one request for all pods that are created together
@@ -148,7 +195,7 @@ class KubePods:
                 raise CallError(f"cannot read the LimitRanges of the namespace: {error}") from error
             return self._namespace_settings
 
-    async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> None:
+    async def _create_needed(self, job: FederatedJob, action: CreatePod, pod: Document, node: int) -> None:
         # With standbys, a volume may be deleted for good: the next pod starts with an empty one.
         is_replica = action.role is PodRole.AGGREGATOR and job.spec.aggregator.replicas > 1
         async with self._creating:
@@ -156,7 +203,7 @@ class KubePods:
                 self._restart = job.status.restart
                 self._created.clear()
                 self._keeps_volumes = False
-            for kind, document in self._needed(job, action, pod):
+            for kind, document in self._needed(job, action, pod, node):
                 may_be_deleted = is_replica and kind is CLAIMS
                 if may_be_deleted or (kind, name_of(document)) not in self._created:
                     await self._create(job, kind, document, job.status.volume)
@@ -207,9 +254,13 @@ class KubePods:
             raise _call_error(f"cannot create the model servers of job {job.metadata.name}", error) from error
 
     async def delete(self, action: DeletePod) -> None:
-        """Delete exactly this pod, unless it is gone already."""
-        uid = pod_uid(action.pod.incarnation)
-        name = pod_name(self.key.name, action.pod.role, action.pod.index, action.pod.ordinal)
+        """Delete exactly this pod, or these pods of a client, unless they are gone already."""
+        for pod in action.pod.parts:
+            await self._delete(pod)
+
+    async def _delete(self, pod: PodView) -> None:
+        uid = pod_uid(pod.incarnation)
+        name = pod_name(self.key.name, pod.role, pod.index, pod.ordinal, pod.node)
         mark = self.cache.mark()
         try:
             remaining_pod = await self.api.delete(PODS, self.key.namespace, name, uid=uid, grace_seconds=GRACE_SECONDS)
@@ -265,7 +316,7 @@ class KubePods:
             raise CallError(f"{where} cannot be checked: {error}") from error
         return None
 
-    def _needed(self, job: FederatedJob, action: CreatePod, pod: Document) -> list[tuple[Kind, Document]]:
+    def _needed(self, job: FederatedJob, action: CreatePod, pod: Document, node: int) -> list[tuple[Kind, Document]]:
         """Return the objects that a pod needs."""
         documents: list[tuple[Kind, Document]] = []
         if has_bundle(job.spec):
@@ -295,7 +346,7 @@ class KubePods:
         if action.role is PodRole.CLIENT:
             sources = (as_object(volume.get("persistentVolumeClaim")) for volume in entries(pod["spec"].get("volumes")))
             used = [source.get("claimName") for source in sources]
-            claims = client_claims(job, action.index, has_rounds=has_rounds)
+            claims = client_claims(job, action.index, node, has_rounds=has_rounds)
             documents += [(CLAIMS, claim) for claim in claims.values() if name_of(claim) in used]
         return documents
 

@@ -74,7 +74,7 @@ class Protection:
     async def keep(self, job: FederatedJob) -> None:
         """Annotate the pods that have begun to work, and those that have been idle for long."""
         now = self.clock()
-        running = [pod for pod in self.cache.pods() if pod.phase is PodPhase.READY]
+        running = [part for pod in self.cache.pods() if pod.phase is PodPhase.READY for part in pod.parts]
         pods = {pod_uid(pod.incarnation): pod for pod in running}
         working = {pod_uid(pod.incarnation) for pod in working_pods(job, running)}
         self._activities = {uid: self._activities.get(uid) or _Activity(idle_since=now) for uid in pods}
@@ -96,7 +96,7 @@ class Protection:
 
     async def _annotate(self, pod: PodView, *, is_working: bool) -> None:
         key = self.cache.key
-        name = pod_name(key.name, pod.role, pod.index, pod.ordinal)
+        name = pod_name(key.name, pod.role, pod.index, pod.ordinal, pod.node)
         document = await self.api.get(PODS, key.namespace, name)
         if document is None or uid_of(document) != pod_uid(pod.incarnation):
             return

@@ -7,13 +7,14 @@ two of them. The clients' claims follow: their names derive from the record.
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
 from fedjob_operator._adapters.kube.client import KubeClient
 from fedjob_operator._adapters.kube.documents import CLAIMS, JOBS, PODS, SERVICES, JobKey, label, meta, name_of, uid_of
 from fedjob_operator._api.common_metadata import CommonMetadata
+from fedjob_operator._api.resolve import nodes_of
 from fedjob_operator._api.spec import FederatedJobSpec
 from fedjob_operator._api.stateless import STATE_VOLUME, has_state_claims
 from fedjob_operator._api.status_models import KeptVolume
@@ -32,6 +33,7 @@ from fedjob_operator._api.volumes import (
 )
 from fedjob_operator._build.common_metadata import ObjectMetadata
 from fedjob_operator._build.names import MANAGED_BY_LABEL, MANAGER, claim_name, claim_prefix, owned, service_name
+from fedjob_operator._core.state.clients import node_suffix
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_operator._validation.volumes import mismatch
 from fedjob_protocol._codes.errors import FedJobError, shortened
@@ -189,9 +191,9 @@ class Volumes:
         if spec.aggregator.storage.read_only or not any(has_state_claims(spec, group) for group in spec.client_groups):
             return
         volume = record.volume
-        existing = _state_indices(volume, await self._client_claims(volume))
-        if missing := sorted(set(record.state_claims).difference(existing)):
-            names = shortened([f"{_state_prefix(volume)}{index}" for index in missing], 3)
+        existing = set(map(name_of, await self._client_claims(volume)))
+        if missing := [name for name in _state_claims(spec, record) if name not in existing]:
+            names = shortened(missing, 3)
             raise VolumeRefusedError(
                 Reason.CANNOT_CONTINUE,
                 f"the clients' state was on the claims {names}, which are gone; restore them, or start from the model "
@@ -300,6 +302,15 @@ def _deletes_claims(job: FederatedJob) -> bool:
 
 def _state_prefix(volume: KeptVolume) -> str:
     return f"{claim_prefix(volume.job, volume.job_uid, volume.restart)}{STATE_VOLUME}-"
+
+
+def _state_claims(spec: FederatedJobSpec, record: VolumeRecord) -> Iterator[str]:
+    """Yield the names of the claims with the clients' state. A client with several nodes has one for each."""
+    nodes = {group.name: nodes_of(group) for group in spec.client_groups}
+    for index in record.state_claims:
+        group = next((entry.group for entry in record.layout if 0 <= index - entry.first < entry.count), "")
+        for node in range(nodes.get(group, 1)):
+            yield f"{_state_prefix(record.volume)}{index}{node_suffix(node)}"
 
 
 def _state_indices(volume: KeptVolume, claims: Iterable[Document]) -> tuple[int, ...]:

@@ -29,7 +29,7 @@ from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.status import FederatedJobStatus
 from fedjob_operator._api.status_pods import MAX_STOPPED_PODS, ReplacedClient, StoppedPod
 from fedjob_operator._core.state.actions import Action, CreatePod, DeletePod
-from fedjob_operator._core.state.clients import PodSlot
+from fedjob_operator._core.state.clients import PodSlot, pod_name
 from fedjob_operator._core.state.context import Context, Step
 from fedjob_operator._core.state.failure_counts import (
     NO_TALLY,
@@ -90,7 +90,7 @@ def with_tallies(context: Context, step: Step) -> Step:
         elif state.pod and state.pod.exit and has_failed(state.pod) and state.pod.ordinal >= tally.ordinal:
             failures.append(_stopped_pod(state.pod, state.pod.exit))
         elif tally.disrupted_at and not state.tally.disrupted_at and _was_deleted_in_round(context, state):
-            stops.append(_deleted_pod(state, context.now))
+            stops.append(_deleted_pod(context, state))
     tallies = {slot: tally for slot, tally in tallies.items() if tally != NO_TALLY}
     stopped_pods = _latest_stops(step.status, stops, failures)
     if tallies == read_tallies(context.status) and stopped_pods == step.status.stopped_pods:
@@ -240,14 +240,18 @@ def _stopped_pod(pod: PodView, cause: Cause) -> StoppedPod:
     )
 
 
-def _deleted_pod(state: SlotState, now: datetime) -> StoppedPod:
+def _deleted_pod(context: Context, state: SlotState) -> StoppedPod:
+    pod = state.pod
+    message = "the pod was deleted"
+    if pod and pod.nodes:
+        message = f"pod {pod_name(context.job.metadata.name, pod.role, pod.index, pod.ordinal, pod.node)} was deleted"
     return StoppedPod(
         role="client",
         index=state.index,
         ordinal=(state.pod or state.successor).ordinal,  # a deleted pod leaves its name to its successor
-        stopped_at=now,
+        stopped_at=context.now,
         reason=Reason.EVICTED.value,
-        message="the pod was deleted",
+        message=message,
         is_failure=False,
     )
 

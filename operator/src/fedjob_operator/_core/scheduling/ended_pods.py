@@ -38,6 +38,7 @@ def with_recorded(status: FederatedJobStatus, seen: Observed) -> Observed:
 
 
 def _view(record: EndedPod, pod: PodView | None) -> PodView:
+    reason = _REASONS.get(record.reason, Reason.CRASHED)
     return PodView(
         role=PodRole(record.role),
         index=record.index,
@@ -45,7 +46,8 @@ def _view(record: EndedPod, pod: PodView | None) -> PodView:
         incarnation=record.uid,
         phase=PodPhase.EXITED,
         since=record.ended_at,
-        exit=Cause(reason=_REASONS.get(record.reason, Reason.CRASHED), message=record.message),
+        exit=Cause(reason=reason, message=record.message, is_disruption=bool(record.is_disruption)),
+        node=record.node or 0,
         lingers=pod is not None and not pod.is_kept,  # nothing runs in a pod that only a finalizer keeps
         gpus_held=pod.gpus_held if pod else 0,
     )
@@ -101,6 +103,8 @@ def _record(pod: PodView, log: str) -> EndedPod:
         ended_at=pod.since,
         reason=end.reason.value,
         message=end.message[:MAX_MESSAGE],
+        node=pod.node or None,
+        is_disruption=end.is_disruption or None,
         container=pod.failed_sidecar,
         log=log[-MAX_LOG:] or None,
     )

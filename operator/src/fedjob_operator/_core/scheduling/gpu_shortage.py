@@ -2,7 +2,7 @@
 
 A job with pending pods can still train if the others make up ``minClients`` and ``minReports``. With on-demand pods,
 one pod is enough, since the clients take turns. A pod is *placed* once a node has taken it. A slot is a role and an
-index, such as client 3.
+index, such as client 3; the pods of a client with several nodes count as one, which is placed once all of them are.
 """
 
 import re
@@ -71,7 +71,7 @@ def shortage_of(context: Context) -> Shortage | None:
     missing = _missing_pods(context, waiting)
     if missing == 0:
         return None
-    held = sum(state.pod.gpus_held for state in placed if state.pod)
+    held = sum(map(_held, (*placed, *waiting)))
     is_quota = bool(waiting) and all(no_room[state.slot].reason is Reason.QUOTA_EXCEEDED for state in waiting)
     by_group: defaultdict[str, list[SlotState]] = defaultdict(list)
     for state in (*placed, *waiting):
@@ -88,7 +88,7 @@ def _group_shortage(context: Context, name: str, states: list[SlotState]) -> Gro
     """Describe the placed and the waiting pods of one group."""
     pods = [state.pod for state in states if state.pod]
     messages = [context.pods.not_ready[state.slot].message for state in states if not _is_placed(state)]
-    held = sum(state.pod.gpus_held for state in states if state.pod and _is_placed(state))
+    held = sum(map(_held, states))
     return GroupShortage(
         name=name,
         placement=next((pod.placement for pod in pods if pod.placement), None) or _planned_placement(context, name),
@@ -108,7 +108,8 @@ def _planned_placement(context: Context, name: str) -> Placement:
 
 def autoscaler_heard_at(context: Context) -> datetime | None:
     """Return when an autoscaler has had the time to answer all waiting pods with GPUs."""
-    waiting = [pod.since for pod in context.seen.pods if pod.placement and pod.waiting and not pod.gpus_held]
+    pods = (part for pod in context.seen.pods for part in pod.parts)
+    waiting = [pod.since for pod in pods if pod.placement and pod.waiting and not pod.gpus_held]
     return after(max(waiting), AUTOSCALER_SECONDS) if waiting else None
 
 
@@ -131,7 +132,12 @@ def _with_gpus(context: Context, inventory: Inventory) -> list[SlotState]:
 
 
 def _is_placed(state: SlotState) -> bool:
-    return state.pod is not None and state.pod.gpus_held > 0 and state.is_running
+    return state.pod is not None and _held(state) > 0 and not state.pod.is_half_placed
+
+
+def _held(state: SlotState) -> int:
+    """Return the GPUs of a slot's running pods, also if only some of a client's have a node."""
+    return state.pod.gpus_held if state.pod and state.is_running else 0
 
 
 def _holds_gpus(context: Context) -> bool:

@@ -8,7 +8,8 @@ the site's agent; it has a slot, but the operator creates no pod for it.
 With Kueue, the pods of a job are admitted together, as one pod group.
 A queue that preempts a group ends all its pods, and considers the group finished once the last one has ended. It never
 admits pods that join the group later. So the first pod after that starts a new group, named after its creation time,
-and a pod that is replaced while others run joins their group.
+and a pod that is replaced while others run joins their group. With on-demand pods, each client with several nodes is a
+group of its own.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -39,7 +40,7 @@ from fedjob_operator._core.state.actions import (
     ReadState,
     WatchRound,
 )
-from fedjob_operator._core.state.clients import PodSlot, client_indices, external_groups, has_external
+from fedjob_operator._core.state.clients import PodSlot, client_indices, external_groups, has_external, node_count
 from fedjob_operator._core.state.conditions import quorum_loss
 from fedjob_operator._core.state.context import Context, PodPlan, Step
 from fedjob_operator._core.state.failure_counts import is_excused
@@ -222,17 +223,19 @@ def _pod_actions(
     # So a starting pod of another group is deleted, and its successor joins the newest group.
     starting = (pod for pod in pods.values() if group is not None and pod.phase is PodPhase.STARTING)
     kept -= {pod.incarnation for pod in starting if pod.pod_group not in (None, group)}
+    kept -= {state.pod.incarnation for state in states if state.pod and state.is_released}
     for state in states:
         if state.is_blocked:
             continue
         if state.pod and state.pod.phase is PodPhase.READY:
             introductions += _introduction(seen, state.pod)
         at = _creation_time(context, state)
+        if at is not None and state.release:
+            at = max(at, state.release.retry_at)
         if at is not None and at > now:
             due.append(at)
         elif at is not None:
-            is_grouped = state.role is not PodRole.AGGREGATOR
-            creations.append(replace(state.successor, pod_group=group if is_grouped else None))
+            creations.append(replace(state.successor, pod_group=_group_of(context, state, group)))
     deletions = _deletions(pod for pod in seen.pods if pod.incarnation not in kept)
     return [*deletions, *creations, *introductions], min(due, default=None)
 
@@ -317,6 +320,16 @@ def _pod_group(context: Context, pods: Iterable[PodView]) -> int | None:
     return max(groups, default=int(context.now.timestamp()))
 
 
+def _group_of(context: Context, state: SlotState, job_group: int | None) -> int | None:
+    """Return the group of a slot's next pod, given that of the job."""
+    if state.role is PodRole.AGGREGATOR:
+        return None
+    is_own_group = job_group is None and QUEUE_LABEL in context.job.metadata.labels
+    if is_own_group and node_count(context.job, state.role, state.index) > 1:
+        return int(context.now.timestamp())
+    return job_group
+
+
 def kept_pods(context: Context) -> frozenset[str]:
     """Return the incarnations of failed pods that are kept for their logs: the newest of clients and evaluator.
 
@@ -361,7 +374,13 @@ def replace_uncallable(job: FederatedJob, seen: Observed) -> tuple[Action, ...]:
 
 
 def _deletions(pods: Iterable[PodView]) -> tuple[Action, ...]:
-    return tuple(DeletePod(pod=pod) for pod in pods if pod.phase is not PodPhase.STOPPING)
+    return tuple(DeletePod(pod=pod) for pod in pods if pod.phase is not PodPhase.STOPPING or pod.has_survivors)
+
+
+def with_survivors_deleted(seen: Observed, step: Step) -> Step:
+    """Return the step that also deletes the other pods of each client that has lost one, whatever the job does."""
+    deletions = _deletions(pod for pod in seen.pods if pod.has_survivors)
+    return step.acting(*(action for action in deletions if action not in step.actions))
 
 
 def serve_model(context: Context, leader: SlotState) -> tuple[tuple[Action, ...], datetime | None]:

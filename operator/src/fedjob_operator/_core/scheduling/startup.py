@@ -116,9 +116,12 @@ def wait_to_retry(context: Context, startup: Startup) -> Step:
 def retry_delay(uid: str, attempt: int) -> timedelta:
     """Return the pause before the next attempt: 1, 2, 4 … at most 30 minutes, plus jitter derived from the job."""
     pause = backoff_seconds(attempt, FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS)
-    digest = sha256(f"startup/{uid}/{attempt}".encode()).digest()
-    share = int.from_bytes(digest[:4], "big") / 2**32  # from 0 to 1; the decision uses no random numbers
-    return timedelta(seconds=pause + round(pause * _JITTER * share))
+    return timedelta(seconds=pause + round(pause * _JITTER * jitter(f"startup/{uid}/{attempt}")))
+
+
+def jitter(occasion: str) -> float:
+    """Return a number from 0 to 1 that follows from a text, since the decision uses no random numbers."""
+    return int.from_bytes(sha256(occasion.encode()).digest()[:4], "big") / 2**32
 
 
 def _why_not_started(context: Context) -> str:

@@ -46,7 +46,7 @@ class _Keyed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CreatePod(_Keyed):
-    """Create a pod, unless it exists."""
+    """Create a pod, or all pods of a client with several nodes, unless they exist."""
 
     KEY = "create/{0.role}/{0.index}/{0.ordinal}"
     role: PodRole
@@ -64,7 +64,7 @@ class CreatePod(_Keyed):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeletePod(_Keyed):
-    """Delete a pod, if it exists."""
+    """Delete a pod, or all pods of a client with several nodes, if they exist."""
 
     KEY = "delete/{0.pod.role}/{0.pod.index}/{0.pod.ordinal}"
     pod: PodView

@@ -6,8 +6,9 @@ has the index of its first. The decision, the builder of pods and the command li
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from math import ceil
 
-from fedjob_operator._api.resolve import evaluates_initial_model, evaluation_modes, group_capacity, group_size
+from fedjob_operator._api.resolve import evaluates_initial_model, evaluation_modes, group_capacity, group_size, nodes_of
 from fedjob_operator._api.spec import ClientGroup, FederatedJobSpec
 from fedjob_operator._api.status_pods import LayoutEntry
 from fedjob_operator._api.status_rounds import CurrentRound
@@ -26,9 +27,19 @@ def needs_evaluator(job: FederatedJob) -> bool:
     return EvaluationMode.EVALUATOR in evaluation_modes(job.spec)
 
 
-def pod_name(job_name: str, role: PodRole, index: int, ordinal: int) -> str:
-    """Return the name of a pod, such as ``mnist-client-3-0``."""
-    return f"{job_name}-{role}-{index}-{ordinal}"
+def pod_name(job_name: str, role: PodRole, index: int, ordinal: int, node: int = 0) -> str:
+    """Return the name of a pod, such as ``mnist-client-3-0``, or ``mnist-client-3-0-node-1`` for a further node."""
+    return f"{job_name}-{role}-{index}-{ordinal}{node_suffix(node)}"
+
+
+def node_suffix(node: int) -> str:
+    """Return the end of the names of a client's further pod and its claims; the first node has none."""
+    return f"-node-{node}" if node else ""
+
+
+def node_count(job: FederatedJob, role: str, index: int) -> int:
+    """Return the number of pods that fill a slot together."""
+    return nodes_of(client_group(job, index)) if role == PodRole.CLIENT else 1
 
 
 def client_name(job: FederatedJob, index: int) -> str:
@@ -141,6 +152,11 @@ def clients_per_pod(group: ClientGroup) -> int:
     if group.external is not None:
         return 1
     return group.clients_per_pod or 1
+
+
+def group_pods(group: ClientGroup) -> int:
+    """Return the number of pods of all clients of a group. Members have no replicas, and no pods."""
+    return ceil((group.replicas or 0) / clients_per_pod(group)) * nodes_of(group)
 
 
 def pod_clients(job: FederatedJob, index: int) -> range:

@@ -424,7 +424,7 @@ def missing_clients(context: Context) -> str:
 def without_pods(context: Context, status: FederatedJobStatus, reason: Reason, message: str) -> FederatedJobStatus:
     """Return the status of a job whose pods are all released."""
     clients: dict[str, object] = {"ready": 0, "lost": 0, "lost_indices": (), "silent": None}
-    status = with_counts(context, status, clients, aggregator=None)
+    status = with_counts(context, status, clients, aggregator=None).model_copy(update={"half_placed": None})
     for kind in (ConditionType.CLIENTS_READY, ConditionType.AGGREGATOR_READY):
         status = set_condition(status, kind, reason, message, holds=False, now=context.now)
     return status

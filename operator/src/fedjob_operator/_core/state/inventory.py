@@ -11,15 +11,17 @@ starts at once, and that of a pod with a volume of its own waits until the clust
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import lru_cache
 from itertools import chain
 from typing import Final
 
+from fedjob_operator._api.giving_way import TrialRole
 from fedjob_operator._api.resolve import has_on_demand_pods
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.stateless import has_state_claims
+from fedjob_operator._api.status_pods import HalfPlaced
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._core.state.actions import Call, ConfigureClient, CreatePod, FetchInfo
 from fedjob_operator._core.state.clients import PodSlot, has_external, needs_evaluator, pod_index, wanted_pods
@@ -167,6 +169,8 @@ class SlotState:
     """The wanted clients of a client's slot: its index, or those of a host."""
     tally: Tally = NO_TALLY
     """The count of its failed pods, if the ordinal does not tell it."""
+    release: HalfPlaced | None = None
+    """The last time that the client gave up its pods since only some were scheduled, unless that is over."""
 
     @property
     def slot(self) -> PodSlot:
@@ -177,6 +181,11 @@ class SlotState:
     def is_running(self) -> bool:
         """True if the pod is starting or ready."""
         return self.pod is not None and self.pod.phase in (PodPhase.STARTING, PodPhase.READY)
+
+    @property
+    def is_released(self) -> bool:
+        """True if `pod` has to go, since only some of the client's pods were scheduled."""
+        return self.pod is not None and self.release is not None and self.pod.incarnation == self.release.uid
 
     @property
     def successor(self) -> CreatePod:
@@ -209,9 +218,8 @@ class SlotState:
         if self.is_external:
             return _member_problem(self.pod, seen, now)
         pod = self.pod
-        refused = seen.failures.get(self.successor.key)
-        if refused and (pod is None or pod.phase is PodPhase.EXITED):
-            return named(creation_reason(refused), refused.message)
+        if obstacle := self._creation_obstacle(seen, now):
+            return obstacle
         if pod is None:
             return NotReady(reason=None, message=NOT_CREATED)
         match pod.phase:
@@ -232,6 +240,19 @@ class SlotState:
             case _:
                 return NotReady(reason=None, message=STARTING)
 
+    def _creation_obstacle(self, seen: Observed, now: datetime) -> NotReady | None:
+        """Return why the slot does not get all its pods."""
+        if self.release and now < self.release.retry_at:
+            is_known = self.release.reason in frozenset(Reason)
+            return named(Reason(self.release.reason) if is_known else Reason.UNSCHEDULABLE, self.release.message)
+        pod = self.pod
+        refused = None
+        if pod is None or pod.phase is PodPhase.EXITED:
+            refused = seen.failures.get(self.successor.key)
+        elif pod.nodes:  # the first pods of a client are deleted again if a later one is refused
+            refused = seen.failures.get(replace(self.successor, ordinal=pod.ordinal).key)
+        return named(creation_reason(refused), refused.message) if refused else None
+
     def is_queued(self, seen: Observed, now: datetime) -> bool:
         """Return whether the pod waits for resources that others hold."""
         is_waiting = self.pod is None or self.pod.phase in (PodPhase.STARTING, PodPhase.EXITED)
@@ -248,6 +269,7 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
     members = _by_slot(member_pods(job, seen)) if has_external(job) else {}
     inventory = {}
     tallies = read_tallies(job.status)
+    releases = _releases(job)
     claimed_groups = {group.name for group in job.spec.client_groups if has_state_claims(job.spec, group)}
     for slot, (group, clients) in _declared_slots(job).items():
         is_external = group is not None and group.external is not None
@@ -276,8 +298,21 @@ def take_inventory(job: FederatedJob, seen: Observed) -> Inventory:
             is_external=is_external,
             clients=clients,
             tally=tally,
+            release=releases.get(slot),
         )
     return inventory
+
+
+def is_receiving(job: FederatedJob) -> bool:
+    """Return whether other jobs are giving way to this one."""
+    trial = job.status.giving_way.trial if job.status.giving_way else None
+    return trial is not None and trial.role is TrialRole.RECEIVING
+
+
+def _releases(job: FederatedJob) -> dict[PodSlot, HalfPlaced]:
+    """Return the releases in force. A job needs all its pods to take the GPUs that others leave to it."""
+    entries = () if is_receiving(job) else job.status.half_placed or ()
+    return {(PodRole.CLIENT, entry.index): entry for entry in entries}
 
 
 def _may_still_write(pod: PodView) -> bool:

@@ -108,7 +108,7 @@ class Cause:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PodView:
-    """One pod."""
+    """One pod, or all pods of a client with several nodes."""
 
     role: PodRole
     index: int
@@ -157,6 +157,21 @@ class PodView:
     """Number of the job's corrections at its creation."""
     relay: int | None = None
     """Index of the aggregator that passes requests on to a member; ``None``: the program is called itself."""
+    nodes: tuple["PodView", ...] = ()
+    """For a client with several nodes: those of its pods that exist. The other fields describe them as a whole."""
+    node: int = 0
+    """Number of the pod among those of its client. For them as a whole: of the one that has ended or holds them up."""
+    placed_at: datetime | None = None
+    """Time at which the scheduler gave it a node. For several pods: the last such time, once all exist."""
+    is_half_placed: bool = False
+    """While starting: some of a client's pods have a node, and others have none."""
+    has_survivors: bool = False
+    """While stopping: one of a client's pods is going or gone, and others have yet to be deleted."""
+
+    @property
+    def parts(self) -> tuple["PodView", ...]:
+        """The single pods that this view stands for."""
+        return self.nodes or (self,)
 
 
 def incarnation_of(member: Member) -> str:
