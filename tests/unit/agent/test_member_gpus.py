@@ -46,6 +46,7 @@ def variables_of(tmp_path, monkeypatch):
         ({"gpus": 2}, ["0,1", "2,0", "1,2"]),
         ({"gpus": 1, "told": "2"}, ["0", "1", "2"]),
         ({"gpus": 1, "trainer": "train.py", "torchrun_processes": 2}, ["0,1", "2,0", "1,2"]),
+        ({"gpus": 1, "trainer": "train.py", "torchrun_processes": 1, "nodes": 2}, ["0,1", "2,0", "1,2"]),
         ({"gpus": 2, "pods": PodSettings(image="client")}, [""] * 3),
     ],
 )

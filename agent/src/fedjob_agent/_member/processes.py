@@ -181,17 +181,20 @@ class Members:
             return {}
         if asked := launch.mandate.analysis.gpus:
             return await self._take_asked_gpus(launch, asked)
-        gpus = await self._gpus.take(launch.mandate.folder, gpus_needed(requested_gpus(), config.torchrun_processes))
+        needed = gpus_needed(requested_gpus(), config.torchrun_processes, config.nodes)
+        gpus = await self._gpus.take(launch.mandate.folder, needed)
         if len(gpus) < len(await self._gpus.all()):
             _log.info("job %s: its client gets GPU %s; for more, set %s", launch.name, ",".join(gpus), GPUS_VARIABLE)
         return showing_only(gpus)
 
     async def _take_asked_gpus(self, launch: Launch, asked: int) -> dict[str, str]:
         """Give a member the job's ``gpus``, or as many as there are. With none, the job's ``device`` decides."""
-        needed = gpus_needed(asked, launch.mandate.config.torchrun_processes)
+        config = launch.mandate.config
+        needed = gpus_needed(asked, config.torchrun_processes, config.nodes)
         gpus = await self._gpus.take(launch.mandate.folder, needed)
-        if len(gpus) < asked:
-            _log.warning("job %s: it has gpus: %d, but its client gets %d", launch.name, asked, len(gpus))
+        if len(gpus) < asked * (config.nodes or 1):
+            wanted = f"{asked} on each of {config.nodes} nodes" if config.nodes else asked
+            _log.warning("job %s: it has gpus: %s, but its client gets %d", launch.name, wanted, len(gpus))
         # On the CPU, a trainer starts a process for each GPU that it is told of, so the job's number needs a limit.
         most = max(len(gpus), requested_gpus())
         return showing_only(gpus) | {GPUS_VARIABLE: str(min(asked, most))}

@@ -18,7 +18,7 @@ from fedjob._manifest.flower import FLOWER_TRAINER
 from fedjob._manifest.reading import with_layout
 from fedjob._manifest.workload import drafting_of
 from fedjob._observer import inform
-from fedjob_operator._api.resolve import training_of
+from fedjob_operator._api.resolve import processes_of, training_of
 from fedjob_operator._api.spec import ClientGroup
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_operator._build.config import client_config
@@ -49,8 +49,12 @@ def process_bytes(libraries: Collection[str], *, is_forked: bool = HAS_FORK_SERV
 
 def script_need(group: ClientGroup) -> Need:
     """Estimate the memory of a client and its script, whose processes each import PyTorch anew."""
-    processes = group.torchrun_processes or 1
-    size = process_bytes([]) + processes * process_bytes(["torch"], is_forked=False)
+    nodes = group.nodes or 1
+    ranks = nodes * (processes_of(group) or 1)
+    with_torch = process_bytes(["torch"], is_forked=False)
+    size = process_bytes([]) + ranks * with_torch
+    if nodes > 1:  # each has a torchrun, and each rank a worker
+        size += nodes * with_torch + ranks * process_bytes([], is_forked=False)
     return Need(peak_bytes=size, resting_bytes=size, can_share=False)
 
 

@@ -268,11 +268,14 @@ def _check_gpus(spec: FederatedJobSpec, machine: Machine) -> None:
         if group.external:  # its GPUs are those of the sites
             continue
         path = f"spec.clientGroups[{index}].gpus"
-        if 0 < available < group.gpus and group.device is Device.GPU:
-            message = f"{group.gpus}, but this machine has {available} of one type; lower it, or use device Auto"
+        nodes = group.nodes or 1
+        is_short = 0 < available < group.gpus * nodes
+        wanted = f"{group.gpus} on each of {nodes} nodes" if nodes > 1 else group.gpus
+        if is_short and group.device is Device.GPU:
+            message = f"{wanted}, but this machine has {available} of one type; lower it, or use device Auto"
             raise ManifestError([Problem(path, message)])
-        if 0 < available < group.gpus:
-            inform(f"note: {path}: {group.gpus}, but this machine has {available} of one type, which each client uses")
+        if is_short:
+            inform(f"note: {path}: {wanted}, but this machine has {available} of one type, which each client uses")
         elif group.gpus > 1 and group.device is Device.AUTO and not is_script(group.trainer) and not may_have_gpus():
             inform(f"note: {path}: this machine has no GPU; a trainer that splits batches uses {group.gpus} processes")
 

@@ -82,7 +82,7 @@ def trial_settings(
     )
     environment = {
         **child_environment(),
-        **trial_variables(os.environ, group.gpus, group.torchrun_processes),
+        **trial_variables(os.environ, group.gpus, group.torchrun_processes, group.nodes),
         **as_variables(CONFIG_VARIABLE, config),
     }
     documents = {"FEDJOB_TRIAL_TRAINING": _short_training(job, index), "FEDJOB_TRIAL_OPTIONS": options}

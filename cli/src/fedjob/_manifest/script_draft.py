@@ -48,6 +48,8 @@ def script_document(command: ScriptCommand, clients: dict[str, Any], *, evaluate
         group["args"] = list(command.args)
     if command.torchrun_processes:
         group["torchrunProcesses"] = command.torchrun_processes
+    if command.nodes:
+        group["nodes"] = command.nodes
     spec = {
         "rounds": ROUNDS,
         "model": {"name": name},

@@ -359,7 +359,7 @@ class LocalPods:
         if action.role is PodRole.EVALUATOR:  # on a GPU it works between the trainings, so it holds none
             requested = job.spec.evaluation.gpus
             ranks = client_config(job, role=action.role, index=action.index).torchrun_processes
-            first = (await self._gpus.all())[: gpus_needed(requested, ranks)]
+            first = (await self._gpus.all())[: gpus_needed(requested, ranks, nodes=None)]
             return showing_only(first) | gpus_variable(requested)
         if action.role is not PodRole.CLIENT:
             return {}
@@ -367,7 +367,7 @@ class LocalPods:
         if group.device is Device.CPU:
             return {}
         key = (action.role, action.index, action.ordinal)
-        gpus = await self._gpus.take(key, gpus_needed(group.gpus, group.torchrun_processes))
+        gpus = await self._gpus.take(key, gpus_needed(group.gpus, group.torchrun_processes, group.nodes))
         return showing_only(gpus) | gpus_variable(group.gpus)
 
     def _registration(self, job: FederatedJob) -> dict[str, str]:

@@ -13,8 +13,8 @@ from fedjob_protocol._registry.references import SCRIPT_PATTERN, is_script
 from fedjob_protocol.config import ClientConfig
 
 _TORCHRUN: Final = re.compile(
-    r"\s*torchrun\s+(?:--nnodes(?:=|\s+)(?P<nodes>[1-9][0-9]?)\s+)?"
-    r"--nproc[-_]per[-_]node(?:=|\s+)(?P<processes>[1-9][0-9]?)\s"
+    r"\s*torchrun\s+(?:--nnodes(?:=|\s+)(?P<nodes>[1-9][0-9]?)\s+"
+    r"|--nproc[-_]per[-_]node(?:=|\s+)(?P<processes>[1-9][0-9]?)\s+){1,2}"
 )
 
 
@@ -52,13 +52,13 @@ def parse_command(text: str) -> ScriptCommand:
     except ValueError:
         raise ValueError(f"{text!r} ends within a quotation; close it") from None
     if not words or not words[0].endswith(".py"):
-        forms = "`train.py ARGUMENTS`, or `torchrun --nproc-per-node N train.py ARGUMENTS`"
+        forms = "`train.py ARGUMENTS`, or `torchrun [--nnodes N] --nproc-per-node N train.py ARGUMENTS`"
         raise ValueError(f"{text!r} does not begin with a Python file; write {forms}")
     command = ScriptCommand(words[0], tuple(words[1:]))
     if launcher is None:
         return command
     nodes = several_nodes(int(launcher["nodes"] or 1))
-    return command._replace(torchrun_processes=int(launcher["processes"]), nodes=nodes)
+    return command._replace(torchrun_processes=int(launcher["processes"] or 1), nodes=nodes)
 
 
 def trainer_entry(config: ClientConfig) -> str | None:

@@ -18,14 +18,16 @@ def showing_only(gpus: Sequence[str]) -> dict[str, str]:
     return {SLOT_VARIABLE: "0", **visible}
 
 
-def gpus_needed(gpus: int, torchrun_processes: int | None) -> int:
-    """Return the number of GPUs that a client gets on a machine that has enough."""
-    return max(gpus, torchrun_processes or 1)
+def gpus_needed(gpus: int, torchrun_processes: int | None, nodes: int | None) -> int:
+    """Return the number of GPUs that a client gets for all its nodes, on a machine that has enough."""
+    return max(gpus, torchrun_processes or 1) * (nodes or 1)
 
 
-def trial_variables(environment: Mapping[str, str], gpus: int, torchrun_processes: int | None) -> dict[str, str]:
+def trial_variables(
+    environment: Mapping[str, str], gpus: int, torchrun_processes: int | None, nodes: int | None = None
+) -> dict[str, str]:
     """Return the environment that gives a client on trial as many GPUs as it has in a run."""
-    first = gpus_to_divide(environment)[: gpus_needed(gpus, torchrun_processes)]
+    first = gpus_to_divide(environment)[: gpus_needed(gpus, torchrun_processes, nodes)]
     return showing_only(first) | gpus_variable(gpus)
 
 

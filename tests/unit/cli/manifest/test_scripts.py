@@ -78,6 +78,22 @@ def test_the_clients_evaluate_only_if_the_script_can(tmp_path, source, evaluates
 
 
 @pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("--nnodes 2 --nproc-per-node 4", (2, 4)),
+        ("--nproc_per_node=4 --nnodes=2", (2, 4)),
+        ("--nnodes 3", (3, 1)),
+        ("--nnodes 1 --nproc-per-node 2", (None, 2)),
+    ],
+)
+def test_the_options_of_torchrun_become_those_of_the_group(tmp_path, options, expected):
+    write_files(tmp_path, {"train.py": IMPORT + "script.rounds(m)"})
+    assert invoke("init", "--script", f"torchrun {options} train.py --nnodes 7", cwd=tmp_path).exit_code == 0
+    [group] = load_manifest(tmp_path / "job.yaml").spec.client_groups
+    assert (group.nodes, group.torchrun_processes, group.args) == (*expected, ("--nnodes", "7"))
+
+
+@pytest.mark.parametrize(
     ("source", "arguments", "message"),
     [
         ("import torch", (), "for epoch in script.rounds("),

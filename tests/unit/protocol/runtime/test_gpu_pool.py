@@ -42,10 +42,13 @@ async def test_processes_take_turns_on_the_gpus_of_the_first_type(machine, kinds
     assert " ".join([",".join(await pool.take(holder, count)) for holder in range(4)]) == expected
 
 
-@pytest.mark.parametrize(("gpus", "ranks", "expected"), [(0, None, "0"), (2, None, "0,2"), (0, 3, "0,2,3")])
-def test_a_trial_sees_as_many_gpus_as_a_client_of_the_run(machine, gpus, ranks, expected):
+@pytest.mark.parametrize(
+    ("gpus", "ranks", "nodes", "expected"),
+    [(0, None, None, "0"), (2, None, None, "0,2"), (0, 3, None, "0,2,3"), (2, None, 2, "0,2,3,4")],
+)
+def test_a_trial_sees_as_many_gpus_as_a_client_of_the_run(machine, gpus, ranks, nodes, expected):
     machine("abaaa")
-    assert trial_variables({}, gpus, ranks)["CUDA_VISIBLE_DEVICES"] == expected
+    assert trial_variables({}, gpus, ranks, nodes)["CUDA_VISIBLE_DEVICES"] == expected
 
 
 def a_driver(code=0):

@@ -187,7 +187,9 @@ def _export_by_script(job: FederatedJob, checkpoint: Path, digest: str, folder: 
     config = client_config(
         job, role=PodRole.CLIENT, index=index, trainer_path=code, model_file=str(checkpoint), model_digest=digest
     )
-    config = config.model_copy(update={"device": Device.AUTO, "torchrun_processes": None, "startup_seconds": None})
+    processes = 1 if config.torchrun_processes else None  # such a script needs a process group
+    alone = {"device": Device.AUTO, "torchrun_processes": processes, "nodes": None, "startup_seconds": None}
+    config = config.model_copy(update=alone)
     process = run_module(
         "fedjob_client._checks.script_export",
         str(folder),

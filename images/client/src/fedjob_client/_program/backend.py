@@ -7,6 +7,7 @@ from typing import Any, Literal
 
 from fedjob_client._adapter import adapter_within
 from fedjob_client._gpu import count_visible_gpus, requested_gpus
+from fedjob_client._nodes.leading import are_nodes_local
 from fedjob_client._tasks.gpu_check import cpu_cause
 from fedjob_client._training.training import trainer_backend
 from fedjob_client._training.wrappers import is_prepared
@@ -31,7 +32,7 @@ def gpu_use(config: ClientConfig, trainer: Trainer) -> dict[str, Any]:
     may_train_on_gpu = config.device is not Device.CPU and config.traits.trains
     is_untold = is_prepared(trainer) and trainer_backend(trainer) == "cpu" and cpu_cause(trainer) is None
     idle = idle_gpus(config, trainer)
-    if trainer_backend(trainer) == "gpu" and (mismatch := _miscounted_gpus(config.torchrun_processes)):
+    if trainer_backend(trainer) == "gpu" and (mismatch := _miscounted_gpus(_ranks_here(config))):
         is_in_pod_of_job = POD_IPS_VARIABLE in os.environ  # a site does not tell what its machine has
         idle = mismatch if is_in_pod_of_job else idle
     return {
@@ -53,12 +54,18 @@ def idle_gpus(config: ClientConfig, trainer: Trainer) -> str | None:
     return adapter_within(trainer).idle_gpus()
 
 
+def _ranks_here(config: ClientConfig) -> int:
+    """Return the number of a script's processes that run beside this client, and not in further pods."""
+    nodes = config.nodes if config.nodes and are_nodes_local() else 1
+    return nodes * (config.torchrun_processes or 1)
+
+
 @cache  # logs once
-def _miscounted_gpus(torchrun_processes: int | None) -> str | None:
+def _miscounted_gpus(ranks: int) -> str | None:
     """Say so if this process sees other GPUs than it was told of. It cannot know whether further ones are its own."""
     visible = count_visible_gpus()
     requested = requested_gpus()
-    if GPUS_VARIABLE not in os.environ and visible > (torchrun_processes or 1):
+    if GPUS_VARIABLE not in os.environ and visible > ranks:
         remedy = f"if they are its own, set the variable {GPUS_VARIABLE}={ALL_VISIBLE}"
         problem = f"sees {visible} GPUs, but has not asked for them all; {remedy}"
     elif POD_IPS_VARIABLE in os.environ and 0 < visible < requested:

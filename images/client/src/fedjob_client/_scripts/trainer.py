@@ -292,8 +292,8 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         )
         began = time.monotonic()
         limit_seconds = STARTUP_SHARE * (config.startup_seconds or math.inf)
-        command = [str(file), *script_arguments(config.args, launch.context)]
-        start_script(self.processes, command, launch, watch, limit_seconds)
+        arguments = config.args if config.nodes else script_arguments(config.args, launch.context)
+        start_script(self.processes, [str(file), *arguments], launch, watch, limit_seconds)
         self.ready: Ready = self._answers(self._noting("reached script.rounds", limit_seconds, watch))[0]
         shared_memory.use_disk(is_sharded=self.ready.model.is_sharded)
         self._has_loaded = False

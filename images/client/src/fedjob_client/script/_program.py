@@ -12,6 +12,7 @@ from typing import NoReturn
 
 from fedjob_client._remote import shared_memory
 from fedjob_client._reproducibility.library_seeds import make_secret, prepare_libraries
+from fedjob_client._scripts.arguments import script_arguments
 from fedjob_client.data.dataset import seed_torch
 from fedjob_client.randomness import _after_import, privacy_source, secret_noise, seed_training
 from fedjob_client.script._context import launch
@@ -38,6 +39,8 @@ def main() -> NoReturn:
 def _run_script() -> NoReturn:
     del sys.argv[0]
     file = sys.argv[0]
+    if launch().nodes > 1:  # the client's copy of an object would be on the first node only
+        sys.argv[1:] = script_arguments(sys.argv[1:], launch().context)
     sys.path[:0] = [str(Path(file).parent), *launch().folders]
     # All clients get the same seed, so that they create the same frozen weights and the same split of common data.
     seed_training(launch().context.seed)
