@@ -57,8 +57,13 @@ class Locker:
 
     def oldest_releases(self, names: Iterable[str]) -> list[str]:
         """Return lines that pin some packages to the lower bounds in their requirements, as far as they have any."""
+        of_projects = (
+            need for item, wheel in self.direct.items() for need in needs_of(wheel.distribution, item.extras)
+        )
+        needs = [(need.name, need.versions) for need in self._required]
+        needs += [(canonicalize_name(need.name), need.specifier) for need in of_projects]
         wanted = set(map(canonicalize_name, names))
-        bounds = ((need.name, bound) for need in self._required if need.name in wanted for bound in need.versions)
+        bounds = ((name, bound) for name, versions in needs if name in wanted for bound in versions)
         return [f"{name}=={bound.version}" for name, bound in bounds if bound.operator in (">=", "~=")]
 
     @property
