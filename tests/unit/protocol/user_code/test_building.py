@@ -226,6 +226,17 @@ def test_a_limit_that_an_old_release_does_not_declare_is_added(index, job):
     assert "setuptools<81 was added" in built.notes[0]
 
 
+@slow
+def test_a_library_that_has_lost_a_name_is_locked_at_its_lower_bound(index, job):
+    index.publish("tuner", "1.0", files={"tuner.py": "device_map = {}"})
+    index.publish("tuner", "2.0", files={"tuner.py": ""})
+    built = job.build("tuner>=1.0", "from tuner import device_map")
+    assert "tuner==1.0 was added" in built.notes[0]
+    assert job.printed_by("from tuner import device_map; print(device_map)") == ["{}"]
+    with pytest.raises(CodeError, match="cannot import name 'device_map'"):
+        job.build("tuner", "from tuner import device_map")
+
+
 def test_another_index_is_used_unless_the_administrator_has_named_one(job, monkeypatch):
     other = Index()
     other.publish("tool", "2.0")
