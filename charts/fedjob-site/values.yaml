@@ -42,6 +42,10 @@ policy: ""
 allowedImages: []
 # The most GPUs of all training pods together. A job that needs more is refused; one that does not fit yet waits.
 maxGpus: 0
+# The most pods of one job, which reach each other without TLS. 1 refuses jobs with `nodes`.
+maxNodes: 8
+# The jobs that can have several pods at the same time; a further one waits. The chart has a NetworkPolicy for each.
+multiNodeJobs: 4
 # Time without work after which a job's pod is deleted until the site's next turn. null keeps it until the job ends.
 idleSeconds: 600
 # A LocalQueue of Kueue in this namespace.
@@ -66,8 +70,8 @@ state:
 training:
   # Image of jobs that name none. The default tag is the chart's appVersion; a digest replaces it.
   image: {repository: client-torch, tag: "", digest: ""}
-  # The requests of jobs that state none. `limits` are the most that a job may ask for; a GPU among them is the kind that
-  # jobs get, in place of nvidia.com/gpu. For example: limits: {cpu: "16", memory: 64Gi, nvidia.com/mig-1g.5gb: 1}
+  # The requests of jobs that state none. `limits` are the most for all pods of a job together; a GPU among them is the kind
+  # that jobs get, in place of nvidia.com/gpu. For example: limits: {cpu: "16", memory: 64Gi, nvidia.com/mig-1g.5gb: 1}
   resources:
     requests: {cpu: 50m, memory: 256Mi}
   # For each GPU of a pod, if that is more. The limits above cap them. A job with `device: CPU` does not get them.

@@ -14,8 +14,10 @@ from unittest.mock import Mock
 import pytest
 
 from fedjob_agent._pods.kubernetes import launcher as launching
-from fedjob_agent._pods.kubernetes.documents import PodOrder
-from fedjob_agent._pods.kubernetes.isolation import Opening, Way
+from fedjob_agent._pods.kubernetes import starting
+from fedjob_agent._pods.kubernetes.documents import PodOrder, slot_of
+from fedjob_agent._pods.kubernetes.isolation import Opening, SeparatedError, Way
+from fedjob_agent._pods.kubernetes.states import INDEX_ANNOTATION
 from fedjob_agent._pods.kubernetes.sweeper import Sweeper
 from fedjob_agent._pods.launcher import Ending
 from fedjob_client._pods.link import HOST_VARIABLE, TRAINER_PORT, accept
@@ -65,18 +67,21 @@ class Site:
         usual = {"service_account": self.folder, "waives_isolation": True}
         return PodSettings.model_validate_json(stored).model_copy(update=usual | changes)
 
-    def launcher(self, uid="job", gpus=0, **changes):
-        order = PodOrder(job_uid=uid, data="p", gpus=gpus)
+    def launcher(self, uid="job", gpus=0, nodes=1, **changes):
+        order = PodOrder(job_uid=uid, data="p", gpus=gpus, nodes=nodes)
         return launching.JobLauncher(order, self.settings(**changes), self.environment, self.folder / "lock")
 
     def jobs(self):
         return self.api.list("jobs", self.namespace)
 
-    def create_pod(self, owner, **status):
+    def create_pod(self, owner, node=None, **status):
         """Create the pod of a Job or a Deployment, and return its name."""
         template = owner["spec"]["template"]
         name = f"{owner['metadata']['name']}-{secrets.token_hex(3)}"
-        self.api.create("pods", self.namespace, template | {"metadata": template["metadata"] | {"name": name}})
+        metadata = template["metadata"] | {"name": name}
+        if node is not None:
+            metadata["annotations"] = metadata["annotations"] | {INDEX_ANNOTATION: str(node)}
+        self.api.create("pods", self.namespace, template | {"metadata": metadata})
         self.set_status(name, **status)
         return name
 
@@ -85,7 +90,7 @@ class Site:
 
     def start_listener(self, monkeypatch):
         self.create_pod(self.api.get("deployments", self.namespace, "listener"), podIPs=[{"ip": "127.0.0.1"}])
-        monkeypatch.setattr(launching, "listener_word", lambda _: b"word")
+        monkeypatch.setattr(starting, "listener_word", lambda _: b"word")
 
 
 @pytest.fixture
@@ -170,7 +175,7 @@ def test_a_pod_is_dialled_with_the_keys_of_its_secret_and_deleted(site):
 
     with ThreadPoolExecutor(1) as pool:
         accepted = pool.submit(accept, variables, TRAINER_PORT, 30)
-        launcher.connect(lambda _: None).close()
+        launcher.connect(lambda _: None)[0].link.close()
         accepted.result().close()
 
     site.set_status(pod, **failed("OOMKilled"))
@@ -229,6 +234,75 @@ def test_jobs_share_the_sites_gpus(site):
     assert len(site.jobs()) == 1
     first.end()
     assert created(site, second)["metadata"]["labels"]["fedjob.dev/site-job"] == "second"
+
+
+def test_all_pods_of_a_job_count_among_the_sites_gpus(site):
+    created(site, site.launcher("first", gpus=1, nodes=2))
+    assert "maxGpus" in look(site.launcher("second", gpus=1)).detail
+
+
+def test_a_slot_is_free_only_once_the_pods_of_its_last_job_have_stopped(site):
+    first, second, third = (site.launcher(name, nodes=2, multi_node_jobs=2) for name in ("first", "second", "third"))
+    pod = site.create_pod(created(site, first), 0, phase="Running")
+    look(second)
+    assert sorted(map(slot_of, site.jobs())) == ["0", "1"]
+    first.end()
+    assert "multiNodeJobs" in look(third).detail
+    site.api.delete("pods", site.namespace, pod)
+    assert look(third) is None
+    assert sorted(map(slot_of, site.jobs())) == ["0", "1"]
+
+
+def test_half_a_client_gives_its_gpus_back_and_keeps_telling_why_it_waits(site, monkeypatch):
+    launcher = site.launcher(gpus=1, nodes=2)
+    job = created(site, launcher)
+    lacking = {"type": "PodScheduled", "status": "False", "message": "1 Insufficient nvidia.com/gpu"}
+    first, _ = (site.create_pod(job, node, conditions=[lacking]) for node in (0, 1))
+    monkeypatch.setattr(launching, "PARTIAL_SECONDS", 0)
+    assert (look(launcher).cause, len(site.jobs())) == (PodWait.GPU, 1)  # nothing is held yet
+
+    site.set_status(first, podIP="127.0.0.1", conditions=[])
+    for _ in range(2):
+        assert (look(launcher).cause, site.jobs()) == (PodWait.GPU, [])
+
+
+def probing_pair(site, monkeypatch):
+    """Return a launcher whose two pods run their probes, its Job, and the addresses that it has released."""
+    site.start_listener(monkeypatch)
+    launcher = site.launcher(nodes=2, waives_isolation=False)
+    job = created(site, launcher)
+    for node in (0, 1):
+        site.create_pod(job, node, podIP=f"127.0.0.{node + 1}", initContainerStatuses=container("probe", running={}))
+    released = []
+    monkeypatch.setattr(starting, "release", lambda host, _: released.append(host))
+    return launcher, job, released
+
+
+def test_no_pod_of_a_client_is_released_before_all_are_isolated_and_alone_in_their_slot(site, monkeypatch):
+    launcher, job, released = probing_pair(site, monkeypatch)
+    openings = {"127.0.0.1": [], "127.0.0.2": [Opening(Way.PODS, "is open")]}
+    checks = Mock(side_effect=lambda host, *_: openings[host])
+    monkeypatch.setattr(starting, "openings_of", checks)
+    assert (look(launcher), look(launcher), released) == (None, None, [])
+    assert [call.args[-1] for call in checks.call_args_list] == [["127.0.0.2"], ["127.0.0.1"]]
+
+    openings["127.0.0.2"] = []
+    template = job["spec"]["template"]
+    labels = {"fedjob.dev/site-slot": slot_of(job)}
+    site.api.create("pods", site.namespace, template | {"metadata": {"name": "stranger", "labels": labels}})
+    assert ("stranger" in look(launcher).detail, released) == (True, [])
+    site.api.delete("pods", site.namespace, "stranger")
+    assert (look(launcher), released) == (None, ["127.0.0.1", "127.0.0.2"])
+
+
+def test_pods_that_never_reach_each_other_are_refused(site, monkeypatch):
+    launcher, _, released = probing_pair(site, monkeypatch)
+    monkeypatch.setattr(starting, "openings_of", Mock(side_effect=SeparatedError("is alone")))
+    assert look(launcher) is None
+    monkeypatch.setattr(starting, "ENFORCEMENT_SECONDS", 0)
+    with pytest.raises(RefusedError, match="do not reach each other") as refusal:
+        look(launcher)
+    assert (released, site.jobs(), len(str(refusal.value)) < MAX_REASON) == ([], [], True)
 
 
 def test_a_new_member_deletes_the_earlier_job_and_waits_for_its_pod(site, monkeypatch):
@@ -292,7 +366,7 @@ def test_no_pod_starts_without_the_listener_nor_passes_a_second_policy(site, mon
     assert site.jobs() == []
     site.start_listener(monkeypatch)
     site.create_pod(created(site, launcher), podIP="127.0.0.1", initContainerStatuses=container("probe", running={}))
-    monkeypatch.setattr(launching, "release_if_isolated", lambda *_: [Opening(Way.PODS, "is open")])
+    monkeypatch.setattr(starting, "openings_of", lambda *_: [Opening(Way.PODS, "is open")])
     assert look(launcher) is None
 
     dns = {"podSelector": {}, "egress": [{"ports": [{"port": 53}]}]}
@@ -308,9 +382,9 @@ def test_a_way_out_that_stays_open_is_named_with_its_remedy(site, monkeypatch, c
     site.start_listener(monkeypatch)
     launcher = site.launcher(waives_isolation=False)
     site.create_pod(created(site, launcher), podIP="127.0.0.1", initContainerStatuses=container("probe", running={}))
-    monkeypatch.setattr(launching, "release_if_isolated", lambda *_: [Opening(way, "reaches 127.0.0.9")])
+    monkeypatch.setattr(starting, "openings_of", lambda *_: [Opening(way, "reaches 127.0.0.9")])
     assert look(launcher) is None  # a new pod is open for a moment
-    monkeypatch.setattr(launching, "ENFORCEMENT_SECONDS", 0)
+    monkeypatch.setattr(starting, "ENFORCEMENT_SECONDS", 0)
 
     with pytest.raises(RefusedError, match=way.value) as refusal:
         look(launcher)

@@ -6,6 +6,8 @@ import pytest
 import yaml
 
 from fedjob_agent._commands.program import main
+from fedjob_agent._pods.kubernetes.documents import ROLE_LABEL, SLOT_LABEL
+from fedjob_agent._pods.kubernetes.policies import policy_problem
 from fedjob_agent._pods.kubernetes.probe import PROBE_PORT
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_agent._state.declared import Decisions
@@ -98,6 +100,20 @@ def test_the_policies_name_the_ports_of_the_programs(helm):
     assert training["ingress"][0]["ports"] == [{"port": TRAINER_PORT}, {"port": PROBE_PORT}]
     assert listener["ingress"] == [{"ports": [{"port": LISTENER_PORT}]}]
     assert not out.of("Service")
+
+
+def test_each_slot_has_a_policy_that_opens_only_that_slot(helm):
+    out = render(helm, **SITE, multiNodeJobs=2)
+    policies = out.of("NetworkPolicy")
+    assert (settings_of(out).max_nodes, settings_of(out).multi_node_jobs, len(policies)) == (8, 2, 5)
+    for slot in "01":
+        labels = {ROLE_LABEL: "training", SLOT_LABEL: slot}
+        spec = out.one("NetworkPolicy", f"training-slot-{slot}")["spec"]
+        peers = [{"podSelector": {"matchLabels": labels}}]
+        assert (spec["ingress"], spec["egress"]) == ([{"from": peers}], [{"to": peers}])
+        assert policy_problem(policies, labels, slot) is None
+    assert policy_problem(policies, {ROLE_LABEL: "training"}) is None
+    assert len(render(helm, **SITE, maxNodes=1).of("NetworkPolicy")) == 3
 
 
 def test_a_waiver_removes_the_listener_but_not_the_policy(helm):

@@ -4,7 +4,7 @@ import hashlib
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -19,7 +19,8 @@ from tests.support.cluster import hubs
 from tests.support.federations import Agent, write_patients
 from tests.support.kubectl import RESOURCE, CommandError, command, committed
 from tests.support.repository import ROOT, blocks
-from tests.support.runs import Folder, fedjob
+from tests.support.runs import Folder, fedjob, manifest, write_manifest
+from tests.support.sharded_job import GROUP, SPEC, held_script
 from tests.support.waiting import wait_until
 
 GUIDE = ROOT / "docs/operate/multi-cluster.md"
@@ -288,6 +289,63 @@ def test_a_script_trains_in_the_pods_of_another_cluster_and_gives_the_laptops_mo
 
     kubectl.apply(job("image", {"image": f"registry.example.org/team/unet@sha256:{'0' * 64}"}))
     await_message(kubectl, "image", "the site starts no training pods")
+
+
+def await_held_nodes(site, number):
+    """Wait until both pods of a client are held in a round, and return their names in the order of the nodes."""
+
+    def held():
+        names = sorted(pod["metadata"]["name"] for pod in site.training_pods() if pod["status"]["phase"] == "Running")
+        with suppress(CommandError):  # a pod of the last start has gone meanwhile
+            logs = [site.kubectl("logs", name, "-c", "trainer") for name in names]
+            return sum(f"held in round {number}" in log for log in logs) == 2 and names
+
+    return wait_until(held, f"both pods in round {number}", SECONDS, pause=1)
+
+
+@pytest.mark.timeout(1800, func_only=True)
+def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_loss_of_either(
+    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+):
+    image = loaded_images["client"]
+    packages = pytorch.site_packages(image)
+    (home / "train.py").write_text(held_script(), encoding="utf-8")
+    local = write_manifest(home, manifest("local", **SPEC, clientGroups=[GROUP | {"name": "lab", "replicas": 1}]))
+    with_torch = pytorch.lend_to_processes(packages, tmp_path / "torch")
+    alone = fedjob("run", local, "--dir", tmp_path / "run", cwd=home, **with_torch)
+    assert alone.returncode == 0, alone.stdout + alone.stderr
+
+    sites_cluster.set_gpus(1)
+    invite(kubectl, home, "north")
+    north = stack.enter_context(site_namespace(sites_cluster, "north", tmp_path))
+    north.add_data("scans", home / "north.npz", "scans.npz")
+    north.add_claim("torch", pytorch.copy_to_nodes(sites_cluster.name, packages))
+    given = variables(PYTHONPATH="/opt/torch", HOLDS="/data", SERVER=north.start_server(image), CALLER="script")
+    values = chart_values(image, extraEnv=given) | {"claims": {"torch": {"mountPath": "/opt/torch"}}, "maxGpus": 2}
+    north.install(*in_person(home, "north"), values=values)
+    give_consent(north.kubectl)
+    await_sites(kubectl, 1)
+    north.command("confirm", north.code(), "--without-secure-aggregation")
+    sites_cluster.on_node("touch", f"{north.folder}/hold-2", f"{north.folder}/hold-3")
+    kubectl.apply(job("sharded", GROUP, code=stored_code(kubectl, home, CALL + held_script()), privacy=None, **SPEC))
+    await_listing(kubectl, "sharded", "north: Approval")
+    assert "without TLS" in " ".join(north.command("show", "sharded").split())
+    north.command("approve", "sharded")
+
+    # With a GPU for only one pod, the site gives that one back.
+    await_listing(kubectl, "sharded", "north: GPU")
+    assert [gpus_of(pod) for pod in north.training_pods()] == [1, 1]
+    assert_nothing_is_left(north)
+    sites_cluster.set_gpus(2)
+
+    for number, node in ((2, 1), (3, 0)):
+        pods = await_held_nodes(north, number)
+        assert all("the server is out of reach" in north.kubectl("logs", pod, "-c", "trainer") for pod in pods)
+        north.kubectl("delete", "pod", pods[node], "--now")
+        sites_cluster.on_node("rm", f"{north.folder}/hold-{number}")
+    assert digest_of(kubectl, "sharded") == Folder(tmp_path / "run").status().model.digest
+    assert callers(north) == set()
+    assert_nothing_is_left(north)
 
 
 def test_a_deployment_moves_to_the_chart_and_then_runs_an_allowed_image(

@@ -43,7 +43,7 @@ class PodConsortium(Consortium):
         """Wait for the offers of all sites, and let them confirm their keys."""
         hub = self.hub
         wait_until(lambda: all(map(hub.catalogue().sites.get, self.agents)), lambda: f"all offers{self.logs()}")
-        confirm(self.agents)
+        confirm(self.agents, *(["--without-secure-aggregation"] if len(self.agents) < 3 else []))
 
     def restart(self, name, settings):
         """Stop a site's agent, and start it on the same state folder with other settings of its pods."""

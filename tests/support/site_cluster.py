@@ -2,7 +2,8 @@
 
 It serves the calls of the agent and its members, and plays the Job controller, Kueue, the scheduler, the kubelet and
 the garbage collector. Each pod has its own address in 127/8 and its own empty volumes. Nothing confines a pod: it has
-the network, and sees the site's data at their usual paths.
+the network, and sees the site's data at their usual paths. The pods of a Job with several have their state at one
+path, each in its own namespace of mounts.
 """
 
 import copy
@@ -32,6 +33,17 @@ NAMESPACE = "site"
 TICK_SECONDS = 0.02
 OF_MACHINE = (*KEPT_VARIABLES, "OPENBLAS_", "MKL_", "NPY_", "ATEN_")
 """Prefixes of the variables that a container inherits. Those of the libraries choose kernels, and so the last bits."""
+INDEX = "batch.kubernetes.io/job-completion-index"
+WITH_OWN_MOUNT = (
+    "unshare",
+    "--map-root-user",
+    "--mount",
+    "sh",
+    "-c",
+    'mount --bind "$1" "$2" && shift 2 && exec "$@"',
+    "-",
+)
+"""Runs a command, after a folder and the path at which only that command finds it."""
 NO_EGRESS = {"metadata": {"name": "training"}, "spec": {"podSelector": {}, "policyTypes": ["Egress"]}}
 """The NetworkPolicy that this cluster has, but does not enforce."""
 LISTENER = {
@@ -49,6 +61,12 @@ LISTENER = {
     },
 }
 """The pod that the chart adds, unless the site waives isolation."""
+
+
+def has_own_mounts(folder):
+    """Return whether this machine lets a process have its own mounts, as the pods of a Job with several need."""
+    command = [*WITH_OWN_MOUNT, folder, folder, "true"]
+    return bool(shutil.which("unshare")) and subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
 class Pod:
@@ -96,6 +114,11 @@ class Pod:
         mounts = {mount["mountPath"]: self.folder / mount["name"] for mount in container.get("volumeMounts", ())}
         for folder in (*mounts.values(), self.folder / "root"):
             folder.mkdir(parents=True, exist_ok=True)
+        prefix = []
+        if INDEX in self.metadata.get("annotations", {}) and "/state" in mounts:
+            (common := self.folder.with_name("state")).mkdir(exist_ok=True)
+            prefix = [*WITH_OWN_MOUNT, mounts["/state"], common]
+            mounts["/state"] = common
         sandbox = Sandbox(folder=self.folder, address=self.status["podIP"], mounts=mounts)
         variables = {name: value for name, value in os.environ.items() if name.startswith(OF_MACHINE)}
         variables["TMPDIR"] = sandbox.localised("/tmp")
@@ -111,7 +134,7 @@ class Pod:
         assert program == "python"
         with (self.folder / f"{container['name']}.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-P", *arguments], cwd=self.folder / "root", env=variables,
+                [*prefix, sys.executable, "-P", *arguments], cwd=self.folder / "root", env=variables,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
             )  # fmt: skip
         self.states[container["name"]] = {"running": {"startedAt": now()}}
@@ -219,15 +242,15 @@ class SiteCluster(ExitStack):
             processes = [process for pod, _, process in self.started if pod.name != "listener"]
             return objects + [str(process) for process in processes if not is_gone(process)]
 
-    def kill_pod(self):
-        """Kill the processes of the one training pod, as in a crash."""
+    def kill_pod(self, node=0):
+        """Kill the processes of a training pod of the one client, as in a crash."""
         with self._lock:
-            self._training_pod().kill()
+            self._training_pod(node).kill()
 
-    def evict_pod(self):
-        """Delete the one training pod, as a preemption does."""
+    def evict_pod(self, node=0):
+        """Delete a training pod of the one client, as a preemption does."""
         with self._lock:
-            self._training_pod().delete()
+            self._training_pod(node).delete()
 
     def logs(self):
         """Return the output of the last containers."""
@@ -289,8 +312,8 @@ class SiteCluster(ExitStack):
         self._lists[version] = _by_name(items)
         return 200, json.dumps({"metadata": {"resourceVersion": version}, "items": items})
 
-    def _training_pod(self):
-        (pod,) = [pod for pod in self._pods.values() if pod.process and pod.name != "listener"]
+    def _training_pod(self, node):
+        (pod,) = [pod for pod in self._pods.values() if pod.process and pod.name.endswith(f"-pod-{node}")]
         return pod
 
     def _create(self, objects, document):
@@ -306,7 +329,7 @@ class SiteCluster(ExitStack):
         return 201, json.dumps(document)
 
     def _delete_dependents(self, job):
-        if pod := self._pods_by_job.get(job["metadata"]["name"]):
+        for pod in self._pods_by_job.get(job["metadata"]["name"], ()):
             pod.delete()
 
     def _serve(self):
@@ -347,19 +370,29 @@ class SiteCluster(ExitStack):
                 del self._secrets[name]
 
     def _control(self, job):
-        """Give a Job its only pod, once it is admitted, and finish it with that pod."""
+        """Give a Job its pods, once it is admitted, and finish it with the first that ends."""
         name = job["metadata"]["name"]
         if job["spec"]["suspend"] and not self.admits:
             return
         job["spec"]["suspend"] = False
         if name not in self._pods_by_job:
-            pod = Pod(f"{name}-pod", job["spec"]["template"], self.folder)
-            pod.metadata["labels"] = pod.metadata["labels"] | {"batch.kubernetes.io/job-name": name}
-            self._pods[pod.name] = self._pods_by_job[name] = pod
-        pod = self._pods_by_job[name]
-        if pod.has_finished or pod.killed_at:
-            kind = "Complete" if pod.status["phase"] == "Succeeded" else "Failed"
+            self._pods_by_job[name] = [self._new_pod(job, node) for node in range(job["spec"].get("parallelism", 1))]
+        pods = self._pods_by_job[name]
+        if any(pod.has_finished or pod.killed_at for pod in pods):
+            kind = "Complete" if all(pod.status["phase"] == "Succeeded" for pod in pods) else "Failed"
             job["status"] = {"conditions": [{"type": kind, "status": "True"}]}
+            for pod in pods:
+                if not pod.has_finished:
+                    pod.delete()
+
+    def _new_pod(self, job, node):
+        name = job["metadata"]["name"]
+        pod = Pod(f"{name}-pod-{node}", job["spec"]["template"], self.folder)
+        pod.metadata["labels"] = pod.metadata["labels"] | {"batch.kubernetes.io/job-name": name}
+        if job["spec"].get("completionMode") == "Indexed":
+            pod.metadata["annotations"] = pod.metadata["annotations"] | {INDEX: str(node)}
+        self._pods[pod.name] = pod
+        return pod
 
     def _advance(self, pod):
         if pod.killed_at and time.monotonic() >= pod.killed_at:

@@ -30,6 +30,15 @@ labels:
 {{- default "agent-state" .Values.state.existingClaim -}}
 {{- end -}}
 
+{{/* After `helm upgrade --reuse-values`, the values of an earlier release lack these two. */}}
+{{- define "site.maxNodes" -}}
+{{- default 8 .Values.maxNodes -}}
+{{- end -}}
+
+{{- define "site.multiNodeJobs" -}}
+{{- default 4 .Values.multiNodeJobs -}}
+{{- end -}}
+
 {{/* The fields that the specs of all pods share. */}}
 {{- define "site.pod" -}}
 {{- $security := deepCopy (default dict .Values.podSecurityContext) -}}
@@ -112,6 +121,8 @@ securityContext:
   "agentImage" (include "site.image" (list .Values.agent.image .))
   "images" (default list .Values.allowedImages)
   "maxGpus" (int .Values.maxGpus)
+  "maxNodes" (include "site.maxNodes" . | int)
+  "multiNodeJobs" (include "site.multiNodeJobs" . | int)
   "gpuClaimTemplate" (default nil $training.gpuClaimTemplate)
   "idleSeconds" .Values.idleSeconds
   "queue" (default nil .Values.queue)

@@ -17,6 +17,26 @@ spec:
     - podSelector:
         matchLabels: {fedjob.dev/site-role: agent}
     ports: [{port: 8470}, {port: 8471}]
+{{- if gt (include "site.maxNodes" . | int) 1 }}
+{{- range $slot := until (include "site.multiNodeJobs" . | int) }}
+---
+# The pods of one job with several nodes reach each other. The agent gives each such job a slot that no other pod has.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "site.metadata" (list (printf "training-slot-%d" $slot) $) | nindent 2 }}
+spec:
+  {{- $peers := dict "matchLabels" (dict "fedjob.dev/site-role" "training" "fedjob.dev/site-slot" (toString $slot)) }}
+  podSelector: {{ toJson $peers }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+  - from:
+    - podSelector: {{ toJson $peers }}
+  egress:
+  - to:
+    - podSelector: {{ toJson $peers }}
+{{- end }}
+{{- end }}
 ---
 # The agent accepts no connections.
 apiVersion: networking.k8s.io/v1

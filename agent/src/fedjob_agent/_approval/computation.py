@@ -158,7 +158,8 @@ def _training(analysis: JobScope) -> Iterator[str]:
 
 def _script(config: ClientConfig) -> Iterator[str]:
     launcher = f", under torchrun with {config.torchrun_processes} processes" if config.torchrun_processes else ""
-    yield f"It runs the script {literal(config.trainer)}{launcher}."
+    nodes = f" on each of {config.nodes} nodes" if config.nodes else ""
+    yield f"It runs the script {literal(config.trainer)}{launcher}{nodes}."
     if config.args:
         # In ASCII, so that no letter can be invisible, or pass for another.
         yield f"Its arguments, which can point it at any file that it can read: {json.dumps(config.args)}"
@@ -217,7 +218,7 @@ def _settings(analysis: JobScope) -> dict[str, object]:
     workload_explains_algorithm = unexplained is not None
     listed = [*_WORDED_OF_CONFIG, *_HARMLESS_OF_CONFIG]
     if is_script(config.trainer) and config.traits.trains and not config.traits.fits_regression:
-        listed += ["args", "torchrunProcesses"]  # the lines on a script's training have them
+        listed += ["args", "torchrunProcesses", "nodes"]  # the lines on a script's training have them
     other_settings = {
         **unlisted_fields(config, listed),
         **unlisted_fields(config.data, ["name", "parameters"]),

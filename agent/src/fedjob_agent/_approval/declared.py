@@ -51,6 +51,7 @@ def use_entry(folder: AgentFolder, record: JobRecord, mandate: Mandate, digest: 
         code=analysis.code,
         image=analysis.image,
         gpus=analysis.gpus,
+        nodes=analysis.config.nodes,
         columns=mandate.columns,
     )
     if not is_used:

@@ -108,15 +108,15 @@ def _readable(analysis: JobScope) -> JobScope:
 
 def _place(analysis: JobScope, mandate: Mandate | None) -> Iterator[str]:
     pods = mandate.pods if mandate else None
-    if pods and pods.waives_isolation:
-        yield "It trains in a pod of its own, without the site's key."
-        yield "That pod may reach any network, since this site has waived the test of its isolation."
-    elif pods:
-        yield "It trains in a pod of its own, without the site's key."
-        yield "That pod starts only if a test finds no way to other pods, no name server and no second interface."
-        yield "It can still reach the ports of its own node, as Kubernetes allows. A proxy there could pass data on."
+    nodes = analysis.config.nodes
+    if pods:
+        yield from _several_pods(pods, nodes) if nodes else _one_pod(pods)
     elif mandate and runs_foreign_code(analysis):
         yield "It runs on this computer, beside the site's key, and with its network."
+    if nodes and not pods:
+        place = ", all of which run on this computer" if mandate else ""
+        yield f"Nodes: {nodes}{place}"
+    times = f" on each of {nodes} nodes" if nodes else ""
     if analysis.image:
         yield f"Image, chosen by the job: {analysis.image}"
         yield "An image cannot be read like code. It decides all that runs in the pod, even for a built-in model."
@@ -126,10 +126,30 @@ def _place(analysis: JobScope, mandate: Mandate | None) -> Iterator[str]:
     if analysis.gpus:
         limit = ", or fewer if this computer has fewer" if mandate and not pods else ""
         use = ", which it holds while it computes on the CPU" if pods and analysis.config.device is Device.CPU else ""
-        yield f"GPUs: {analysis.gpus}{limit}{use}"
+        total = f", so {nodes * analysis.gpus} in all" if nodes else ""
+        yield f"GPUs: {analysis.gpus}{times}{total}{limit}{use}"
     if analysis.resources and analysis.resources.requests():
         effect = ", which this computer does not reserve" if mandate and not pods else ""
-        yield f"Resources: {analysis.resources}{effect}"
+        yield f"Resources: {analysis.resources}{times}{effect}"
+
+
+def _one_pod(pods: PodSettings) -> Iterator[str]:
+    yield "It trains in a pod of its own, without the site's key."
+    if pods.waives_isolation:
+        yield "That pod may reach any network, since this site has waived the test of its isolation."
+        return
+    yield "That pod starts only if a test finds no way to other pods, no name server and no second interface."
+    yield "It can still reach the ports of its own node, as Kubernetes allows. A proxy there could pass data on."
+
+
+def _several_pods(pods: PodSettings, nodes: int) -> Iterator[str]:
+    yield f"It trains in {nodes} pods of its own, without the site's key."
+    yield "They reach each other on all ports, without TLS. Weights, gradients and even rows can cross your network."
+    if pods.waives_isolation:
+        yield "They may reach any network, since this site has waived the test of their isolation."
+        return
+    yield "They start only if a test finds no way to further pods, no name server and no second interface."
+    yield "Each can still reach the ports of its own node, as Kubernetes allows. A proxy there could pass data on."
 
 
 def _partners(analysis: JobScope) -> Iterator[str]:

@@ -346,7 +346,7 @@ class Review:
 def _approved_fields(mandate: Mandate) -> dict[str, Any]:
     """Return the fields of the audit log that say what a person has approved."""
     analysis = mandate.analysis
-    runs = {"code": analysis.code, "image": analysis.image, "gpus": analysis.gpus}
+    runs = {"code": analysis.code, "image": analysis.image, "gpus": analysis.gpus, "nodes": analysis.config.nodes}
     return {"approved": analysis.digest, **runs, "columns": _usable_columns(mandate)}
 
 

@@ -34,7 +34,9 @@ def _with_code(policy: SitePolicy, mandate: Mandate) -> Iterator[str]:
     if pods := mandate.pods:
         code = "the job's own image" if mandate.analysis.image else "code that is not fedjob's"
         receiver = "perhaps to anyone" if pods.waives_isolation else "to the coordinator"
-        yield f"What runs: {code}, in a pod without your key. Your rules on rows and columns do not bind it."
+        nodes = mandate.config.nodes
+        place = f"{nodes} pods that reach each other without TLS, and are" if nodes else "a pod"
+        yield f"What runs: {code}, in {place} without your key. Your rules on rows and columns do not bind it."
         yield f"What leaves: whatever that code puts into its answers, {receiver}. It can read all mounted data."
     else:
         yield "What runs: code that is not fedjob's. There is no sandbox, and your rules do not bind it."

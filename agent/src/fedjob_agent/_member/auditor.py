@@ -143,6 +143,7 @@ class Auditor:
         if mandate:
             approved = mandate.analysis
             self._approval = {"approved": approved.digest, **approved.model_dump(include={"code", "image", "gpus"})}
+            self._approval["nodes"] = approved.config.nodes
             self._scope = unlisted_fields(approved, _OMITTED_OF_SCOPE)
             if project := mandate.project:
                 self._approval |= {"project": project.document.name, "researcher": project.researcher}

@@ -14,6 +14,9 @@ from fedjob_client._pods.messages import (
     Cancel,
     Charge,
     Charged,
+    Collect,
+    Finished,
+    Follow,
     Hello,
     Install,
     Load,
@@ -44,6 +47,16 @@ RESTART_SECONDS: Final = 60.0
 
 def _refuse_charge(_examples: int) -> None:
     raise FrameError("it has asked to charge the privacy budget, which this step does not use")
+
+
+def _losing_after(seconds: float) -> Watch:
+    gives_up_at = time.monotonic() + seconds
+
+    def watch() -> None:
+        if time.monotonic() > gives_up_at:
+            raise LinkError(f"a pod has not answered for {seconds:g} s")
+
+    return watch
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,8 +123,8 @@ class Conversation:
         if problem := protocol_mismatch(str(hello.version), hello.release):
             raise RefusedError(f"image: {problem}")
 
-    def install(self, request: Install, bundle: IO[bytes], watch: Watch) -> Outcome:
-        """Send a new pod the job's bundle in pieces, and wait until it can load the job."""
+    def send_bundle(self, request: Install, bundle: IO[bytes], watch: Watch) -> None:
+        """Send a new pod the job's bundle in pieces."""
 
         def blocks() -> Iterator[bytes]:
             while block := bundle.read(BLOCK_BYTES):
@@ -119,7 +132,11 @@ class Conversation:
                 watch()
                 yield block
 
+        bundle.seek(0)
         self._link.stream(request, blocks(), os.fstat(bundle.fileno()).st_size)
+
+    def await_installation(self, watch: Watch) -> Outcome:
+        """Wait until a pod with the bundle can load the job."""
         self._await_frame(watch)
         reply = self._reply()
         if not isinstance(reply, Outcome):
@@ -129,7 +146,7 @@ class Conversation:
             self._reconnect(watch)
         return reply
 
-    def load(self, request: Load, watch: Watch) -> Outcome:
+    def load(self, request: Load | Follow, watch: Watch) -> Outcome:
         """Give a new pod its state and its job."""
         self._state.send(self._link)
         self._link.send(request)
@@ -144,8 +161,11 @@ class Conversation:
                 case _:
                     raise FrameError(f"it has sent {reply.kind} while it loaded the job")
 
-    def step(self, call: Call, watch: Watch) -> tuple[Outcome, memoryview]:
-        """Return the outcome of a step with its payload, once the state that it has left is stored."""
+    def step(self, call: Call, watch: Watch, store_others: Callable[[], None]) -> tuple[Outcome, memoryview]:
+        """Return the outcome of a step with its payload, once the state that it has left is stored.
+
+        If the client has further pods, ``store_others`` is called between the end of the work and this pod's files.
+        """
         if call.model is not None:
             self._send_model(call.model)
         self._link.send(Step(task=call.task, has_model=call.model is not None))
@@ -160,11 +180,33 @@ class Conversation:
                     call.progress.metrics = dict(reply.metrics)
                 case Charge():
                     ending.charge(call, reply.examples)
+                case Finished():
+                    store_others()
+                    self._link.send(Collect())
                 case Outcome():
                     payload = self._payload_of(reply, call.max_bytes)
                     if isinstance(ending.cause, ClientError):
                         raise ending.cause
                     return reply, payload
+
+    def collect(self, silence_seconds: float) -> tuple[str, ...]:
+        """Store the files that a further pod has changed, and return the names of those that it has removed."""
+        self._link.send(Collect())
+        while True:
+            self._await_frame(_losing_after(silence_seconds))
+            match reply := self._reply():
+                case StateFile():
+                    self._state.receive(self._link, reply.name)
+                case Outcome():
+                    self._link.payload(0)
+                    return reply.removed
+                case _:
+                    raise FrameError(f"a further pod has sent {reply.kind} in place of its files")
+
+    def check_silent(self) -> None:
+        """Raise `LinkError` if a pod that was asked nothing is lost."""
+        if self._link.wait(0):
+            raise FrameError(f"a further pod has sent {self._reply().kind} without a request")
 
     def close(self) -> None:
         """Close the link, which ends the pod's program."""

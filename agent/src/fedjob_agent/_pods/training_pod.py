@@ -1,6 +1,7 @@
 """Keep a training pod ready for a member's steps: start it when it is needed, replace it, and delete it when idle.
 
 Each step starts from the state that the member has stored, so a new pod gives the same answer as the last one would.
+The pods of a client with several nodes are started, replaced and deleted together, and count as one here.
 """
 
 import logging
@@ -14,9 +15,10 @@ from typing import Final, TypeVar
 
 from typing_extensions import override
 
-from fedjob_agent._pods.conversation import TICK_SECONDS, Call, Conversation
+from fedjob_agent._pods.conversation import TICK_SECONDS, Call
 from fedjob_agent._pods.failures import crash_error, error_of, invalid_answer
 from fedjob_agent._pods.launcher import Ending, Launcher
+from fedjob_agent._pods.nodes import Nodes
 from fedjob_agent._policy.member_wait import MemberWait, is_room_wanted, store_wait
 from fedjob_client._adapter import Adapter
 from fedjob_client._pods.messages import Install, Load, Outcome, PodFacts
@@ -62,7 +64,7 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
         self._load_seconds = 0.0
         self._may_load_seconds = LONGEST_LOAD_SECONDS
         """A pod that loads for longer gives way to a waiting job."""
-        self._conversation: Conversation | None = None
+        self._nodes: Nodes | None = None
         self._lock = threading.Lock()
         self._timer: threading.Timer | None = None
         self._is_closed = False
@@ -97,9 +99,9 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
     def step(self, request: Call, watch: Watch) -> tuple[Outcome, memoryview]:
         """Return the outcome of a step with its payload. If the pod is lost, another repeats the step."""
 
-        def ask(conversation: Conversation) -> tuple[Outcome, memoryview]:
+        def ask(nodes: Nodes) -> tuple[Outcome, memoryview]:
             request.progress.epoch = 0  # a lost pod may have got further
-            outcome, payload = conversation.step(request, watch)
+            outcome, payload = nodes.step(request, watch)
             self._check_gpu_use(outcome)
             self._facts = outcome.facts or self._facts
             return outcome, payload
@@ -127,7 +129,7 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
         scope = self._mandate.analysis
         return self._request.report.errors == "message" or not (scope.code or scope.image)
 
-    def _with_pod(self, ask: Callable[[Conversation], Result], watch: Watch, load_watch: Watch) -> Result:
+    def _with_pod(self, ask: Callable[[Nodes], Result], watch: Watch, load_watch: Watch) -> Result:
         """``watch`` follows the wait for a pod, and ``load_watch`` its loading."""
         with self._lock:
             self._check_after(None)
@@ -140,11 +142,11 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
                 self._idle_since = time.monotonic()
                 self._check_after(0 if self._is_cancelled else self._seconds_to_check())
 
-    def _until_answered(self, ask: Callable[[Conversation], Result], watch: Watch, load_watch: Watch) -> Result:
+    def _until_answered(self, ask: Callable[[Nodes], Result], watch: Watch, load_watch: Watch) -> Result:
         crashes = 0
         while True:
             try:
-                return ask(self._conversation or self._start(watch, load_watch))
+                return ask(self._nodes or self._start(watch, load_watch))
             except LinkError as error:
                 ending = self._launcher.ending()
                 _log.warning("the training pod is lost (%s): %s", ending.name.lower().replace("_", " "), error)
@@ -160,23 +162,23 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
                 self._end()
                 raise invalid_answer(error) from None
             except BaseException as error:
-                is_still_queued = isinstance(error, Cancelled) and self._conversation is None
+                is_still_queued = isinstance(error, Cancelled) and self._nodes is None
                 if not is_still_queued:  # the pod's state may differ from the stored one
                     self._end()
                 raise
 
-    def _start(self, watch: Watch, load_watch: Watch) -> Conversation:
+    def _start(self, watch: Watch, load_watch: Watch) -> Nodes:
         assert self._request is not None
         self._started_at = time.monotonic()
         self._loading_since = None
         self._follow(watch, None)
-        link = self._launcher.connect(partial(self._follow, watch))
+        pods = self._launcher.connect(partial(self._follow, watch))
         self._loading_since = connected_at = time.monotonic()
-        self._conversation = conversation = Conversation(link, self.state, self._tick)
-        conversation.greet(load_watch)
+        self._nodes = nodes = Nodes(pods, self.state, self._tick)
+        nodes.greet(load_watch)
         if digest := self._mandate.analysis.code:
-            self._install(conversation, digest, load_watch)
-        outcome = conversation.load(self._request, load_watch)
+            self._install(nodes, digest, load_watch)
+        outcome = nodes.load(self._request, load_watch)
         self._check_gpu_use(outcome)
         self._check(outcome)
         if outcome.facts is None:
@@ -186,7 +188,7 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
         self._tell(None)
         self._load_seconds = time.monotonic() - connected_at
         _log.info("the training pod is ready after %.1f s", time.monotonic() - self._started_at)
-        return conversation
+        return nodes
 
     def _check_gpu_use(self, outcome: Outcome) -> None:
         """Raise `GpuUnavailableError` if the pod cannot use the GPU that it holds. Another node may be better."""
@@ -201,11 +203,11 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
             self._follow(watch, wait)
             time.sleep(TICK_SECONDS)
 
-    def _install(self, conversation: Conversation, digest: str, watch: Watch) -> None:
+    def _install(self, nodes: Nodes, digest: str, watch: Watch) -> None:
         assert self._request is not None
         try:
             with bundle_file(self._mandate.folder).open("rb") as bundle:
-                outcome = conversation.install(Install(config=self._request.config, digest=digest), bundle, watch)
+                outcome = nodes.install(Install(config=self._request.config, digest=digest), bundle, watch)
         except OSError as error:
             raise unusable(error) from None
         # In the site's own image, nothing of the job has run yet.
@@ -279,7 +281,7 @@ class TrainingPod(RemoteTrainer[Call, tuple[Outcome, memoryview], StoredState]):
                 self._end()
 
     def _end(self) -> None:
-        if self._conversation is not None:
-            self._conversation.close()
-            self._conversation = None
+        if self._nodes is not None:
+            self._nodes.close()
+            self._nodes = None
         self._launcher.end()

@@ -24,6 +24,7 @@ from fedjob_protocol._codes.validation_errors import first_error
 from fedjob_protocol._federation.job_scope import JobScope
 from fedjob_protocol._kubernetes.pods.needs import Needs
 from fedjob_protocol._messages.group_data import effective_data, united_parameters
+from fedjob_protocol._policy.script_commands import processes_per_node, several_nodes
 from fedjob_protocol._privacy.accountant import MAX_TRAININGS
 from fedjob_protocol._privacy.group_training import GroupAmount, if_unequal
 from fedjob_protocol._privacy.settings import Privacy, secure_aggregation
@@ -42,6 +43,7 @@ from fedjob_protocol.config import (
     DataSpec,
     Device,
     ModelConfig,
+    NodeCount,
     ScriptArguments,
     TorchrunProcesses,
 )
@@ -101,6 +103,7 @@ class _Group(_Part, extra="allow"):
     trainer: str | None = None
     args: ScriptArguments = ()
     torchrun_processes: TorchrunProcesses | None = None
+    nodes: NodeCount | None = None
     device: Device = Device.AUTO
     data: DataOverride | None = None
     training: _GroupTraining = _GroupTraining()
@@ -275,7 +278,8 @@ def _config(spec: _Spec, group: _Group) -> ClientConfig:
         data=DataConfig(**data),
         trainer=group.trainer,
         args=group.args,
-        torchrun_processes=group.torchrun_processes,
+        torchrun_processes=processes_per_node(group.torchrun_processes, nodes=group.nodes, gpus=group.gpus or 0),
+        nodes=several_nodes(group.nodes),
         device=group.device,
         max_model_bytes=spec.model.max_bytes,
         epochs=training.epochs,

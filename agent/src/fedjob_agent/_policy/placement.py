@@ -58,7 +58,7 @@ def place(settings: PodSettings | None, policy: SitePolicy, scope: JobScope) -> 
     if scope.image and not is_allowed_image(scope.image, settings.images):
         remedy = "ask the site to allow it, or remove image from the group to use the site's own"
         raise RefusedError(f"image: the site does not allow the job's image; {remedy}")
-    check_limits(settings, scope.gpus or 0, scope.resources)
+    check_limits(settings, scope.gpus or 0, scope.resources, scope.config.nodes or 1)
     if _has_remote_base(policy, scope.config) and not settings.waives_isolation:
         remedy = "ask the site to mount a copy, and to list it as {NAME: FOLDER}"
         raise RefusedError(f"bases: the site's training pods cannot download the pretrained model; {remedy}")
@@ -147,6 +147,7 @@ def _has_remote_base(policy: SitePolicy, config: ClientConfig) -> bool:
 def _check_needs_no_pod(scope: JobScope, obstacle: str) -> None:
     """Raise `RefusedError` if a job has something that only a pod may run or hold."""
     fields = {"code": scope.code, "image": scope.image, "gpus": scope.gpus, "resources": scope.resources}
+    fields["nodes"] = scope.config.nodes
     for field, value in fields.items():
         if value:
             problem = f"at this site, a job with {field} runs in a training pod, which cannot {obstacle}"

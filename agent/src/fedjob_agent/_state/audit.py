@@ -67,7 +67,9 @@ class Entry(BaseModel):
     image: str | None = None
     """The container image, with its digest, if that analysis names one."""
     gpus: int | None = None
-    """The number of GPUs, if that analysis asks for any."""
+    """The number of GPUs of each node, if that analysis asks for any."""
+    nodes: int | None = None
+    """The number of nodes, if that analysis has several."""
     data: str | None = None
     """The job's name for the data set."""
     columns: list[str] | None = None

@@ -71,7 +71,7 @@ OTHER_VALUES = {
     "image": f"example.org/unet@{DIGEST}",
     "baseline": {},
     "training": {"batchSize": 2},
-    **dict.fromkeys(["torchrun_processes", "clients", "startup_seconds"], 2),
+    **dict.fromkeys(["torchrun_processes", "nodes", "clients", "startup_seconds"], 2),
     "group_training": [{"first": 0, "count": 3, "epochs": 2, "batchSize": 2}],
     "class_names": {"1": "yes"},
     "trainer": "own:Trainer",

@@ -39,6 +39,8 @@ def bringing(files, **changes):
         ("src/train.py *", {"args": ["a"]}, False),
         ("torchrun --nproc_per_node=2 src/train.py", {"torchrun_processes": 2}, True),
         ("torchrun --nproc_per_node=2 src/train.py", {"torchrun_processes": 3}, False),
+        ("torchrun --nproc_per_node=2 src/train.py", {"torchrun_processes": 2, "nodes": 2}, False),
+        ("torchrun --nnodes 2 --nproc_per_node=2 src/train.py", {"torchrun_processes": 2, "nodes": 2}, True),
     ],
 )
 def test_a_policy_allows_exactly_the_listed_command(site, listed, job, is_allowed):
@@ -53,6 +55,13 @@ def test_the_check_of_a_manifest_sees_the_arguments(site, tmp_path):
     assert [isinstance(answer, RefusedError) for *_, answer in decisions(site.policy, file)] == [False, True]
 
 
+def test_the_check_of_a_manifest_sees_the_nodes_with_a_process_for_each_gpu(site, tmp_path):
+    site.edit(trainers=["train.py", "torchrun --nnodes 2 --nproc-per-node 4 train.py"], approval="Policy")
+    groups = [{"name": f"g{nodes}", "trainer": "train.py", "gpus": 4, "nodes": nodes} for nodes in (1, 2, 3)]
+    file = write_manifest(tmp_path, manifest("j", model={"name": "m"}, data={"name": "patients"}, clientGroups=groups))
+    assert [isinstance(answer, RefusedError) for *_, answer in decisions(site.policy, file)] == [False, False, True]
+
+
 def test_a_person_approves_the_file_with_its_arguments(site):
     site.edit(code="Ask", approval="Policy", trainers=["src/train.py"])
     files = {"src/train.py": "import beside", "src/beside.py": "import numpy"}
@@ -65,7 +74,7 @@ def test_a_person_approves_the_file_with_its_arguments(site):
     assert site.approve() == "Approved"
     audited = asked_subject(site.mandate.config)["analysis"]
     assert (audited["args"], audited["torchrunProcesses"]) == (command["args"], 2)
-    for change in ({"args": ["--data", "b"]}, {"torchrun_processes": 3}):
+    for change in ({"args": ["--data", "b"]}, {"torchrun_processes": 3}, {"nodes": 2}):
         other = bringing(files, **command | change)
         assert site.announce(**other) == "AwaitingApproval: the analysis has changed since its approval"
         assert state_name(other["analysis"].config) != state_name(job["analysis"].config)

@@ -99,6 +99,23 @@ def test_without_pods_the_screen_says_that_code_runs_beside_the_key(site, monkey
     assert "pod" not in text.replace(str(site.path), "")
 
 
+def test_a_person_reads_that_several_pods_reach_each_other_and_the_audit_log_has_their_number(site, set_pods):
+    job = bringing("", "brought.py", torchrun_processes=2, nodes=3, gpus=2, device="Auto")
+    assert site.announce(**job).startswith("Refused: nodes: the job asks for 3, and the site allows at most 1")
+    set_pods(maxNodes=3, maxGpus=5)
+    assert site.answer().startswith("Refused: gpus: the job asks for 2 on each of 3 nodes")
+    set_pods(maxNodes=3, maxGpus=6)
+    assert site.answer().startswith("AwaitingApproval")
+
+    text = " ".join(site.show().split())
+    for part in ("3 pods of its own", "on all ports, without TLS", "2 processes on each of 3 nodes", "so 6 in all"):
+        assert part in text
+    assert "without TLS" in text.partition("What it computes")[0]
+    assert site.approve() == "Approved"
+    decision = json.loads((site.path / "audit.jsonl").read_text().splitlines()[-1])
+    assert (decision["gpus"], decision["nodes"]) == (2, 3)
+
+
 def test_code_that_no_pod_can_serve_is_never_unpacked(site):
     answer = site.announce(**bringing("", training={"vectorize": True}))
     assert answer.startswith("Refused: code: at this site, a job with code runs in a training pod")

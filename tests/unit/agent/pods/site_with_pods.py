@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from unittest import mock
 
 from fedjob_agent._member import pod_loading
-from fedjob_agent._pods.launcher import Ending
+from fedjob_agent._pods.launcher import Ending, PodLink
 from fedjob_client._pods import link
 from fedjob_client._policy.pod_settings import PODS_VARIABLE, PodSettings
 from fedjob_protocol._runtime.link import LinkError
@@ -64,7 +64,7 @@ class Processes:
         self.started += 1
         while self.process.poll() is None:
             try:
-                return link.dial(host, link.TRAINER_PORT, keys)
+                return [PodLink(link.dial(host, link.TRAINER_PORT, keys), host)]
             except LinkError:
                 time.sleep(0.02)
         raise AssertionError("the pod's program has ended before it listened")

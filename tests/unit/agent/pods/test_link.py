@@ -117,6 +117,32 @@ def test_a_state_passes_from_a_process_through_pods_and_no_pickle_keeps_its_name
     assert contents(second) == contents(first)
 
 
+def test_each_pod_gets_only_its_own_tensors_and_cannot_write_those_of_another(ends, tmp_path):
+    member, pod = ends
+    site, first, second = (tmp_path / name for name in ("site", "first", "second"))
+    write(site, {"trainer.state": "a", "tensors/x.safetensors": "b", "tensors/node-1/x.safetensors": "c"})
+    states = [StoredState(site).of_node(node) for node in (0, 1)]
+    for stored, folder in zip(states, (first, second), strict=True):
+        stored.send(member)
+        for name in arrivals(member, pod):
+            write_file(pod, folder, name)
+    assert contents(first) == {"trainer.state": "a", "tensors/x.safetensors": "b"}
+    assert contents(second) == {"x.safetensors": "c"}
+
+    working = WorkingState(first)
+    write(first, {"trainer.state": "new", "tensors/y.pt": "d"})
+    working.send_changes(pod)
+    order = []
+    for name in arrivals(pod, member):
+        order.append(name)
+        states[0].receive(member, name)
+    assert order == ["tensors/y.pt", "trainer.state"]
+    states[1].remove(["x.safetensors", "../x.safetensors"])
+    assert contents(site / "tensors") == {"x.safetensors": "b", "y.pt.pod": "d"}
+    with pytest.raises(FrameError, match="belongs to another pod"):
+        states[0].receive(member, "tensors/node-1/x.safetensors")
+
+
 def test_a_state_that_would_fill_the_disk_is_not_stored(ends, tmp_path):
     member, pod = ends
     pod.stream(StateFile(name="large"), [], 1 << 50)

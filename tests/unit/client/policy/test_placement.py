@@ -1,5 +1,7 @@
 """Where a job trains at a site with and without training pods."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from fedjob_agent._policy.placement import is_allowed_image, place, pod_warnings, pods_for
@@ -39,6 +41,21 @@ def a_scope(config=None, training=None, **values):
         weighting="Examples",
         **values,
     )
+
+
+@pytest.mark.parametrize(
+    ("values", "problem"),
+    [
+        ({"resources": {"memory": "4Gi"}, "gpus": 1}, None),
+        ({"resources": {"memory": "5Gi"}}, "resources: the job asks for memory 5Gi on each of 2 nodes, .* at most 8Gi"),
+        ({"gpus": 2}, "gpus: the job asks for 2 on each of 2 nodes, and the site allows at most 2"),
+    ],
+)
+def test_the_sites_limits_count_all_pods_of_a_job(values, problem):
+    template = {"spec": {"containers": [{"resources": {"limits": {"memory": "8Gi"}}}]}}
+    pods = PODS.model_copy(update={"max_nodes": 2, "template": template})
+    with pytest.raises(RefusedError, match=problem) if problem else nullcontext():
+        assert place(pods, POLICY, a_scope({"nodes": 2}, **values)) is pods
 
 
 NEEDS_OF_A_POD = [{"code": DIGEST}, {"image": IMAGE}, {"gpus": 2}]

@@ -1,4 +1,4 @@
-"""Build the Job of a training pod from the site's template, and the Secret with the keys of its link.
+"""Build the Job of a client's training pods from the site's template, and the Secret with the keys of their links.
 
 The agent's pod owns the Job, and the Job owns the Secret. So Kubernetes deletes all of them with the agent.
 """
@@ -8,19 +8,22 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from fedjob_agent._pods.kubernetes.api import Document
+from fedjob_agent._policy.pod_limits import limit_share
 from fedjob_client._pods.link import HOST_VARIABLE, OWN_VARIABLE, PEER_VARIABLE, PROGRAM, LinkKeys
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import SettingsError
 from fedjob_protocol._kubernetes.pods import restricted
 from fedjob_protocol._kubernetes.pods.gpus import NO_GPUS, is_gpu, with_gpus
 from fedjob_protocol._kubernetes.pods.needs import Needs
-from fedjob_protocol._kubernetes.pods.resources import LARGE_SCRATCH_SIZE, with_room
+from fedjob_protocol._kubernetes.pods.resources import LARGE_SCRATCH_SIZE, is_above, with_room
 from fedjob_protocol._runtime.gpus import gpus_variable
 
 ROLE_LABEL: Final = "fedjob.dev/site-role"
 """The label by which the chart's NetworkPolicies select pods: ``agent``, ``listener`` or ``training``."""
 JOB_LABEL: Final = "fedjob.dev/site-job"
 """The label with the unique id of the federation's job."""
+SLOT_LABEL: Final = "fedjob.dev/site-slot"
+"""The label by which the pods of a Job with several get one of the chart's NetworkPolicies for reaching each other."""
 QUEUE_LABEL: Final = "kueue.x-k8s.io/queue-name"
 TRAINER: Final = "trainer"
 PROBE: Final = "probe"
@@ -28,6 +31,8 @@ TTL_SECONDS: Final = 300
 GRACE_SECONDS: Final = 2
 SCRATCH_PATHS: Final = {**restricted.SCRATCH_PATHS, "state": "/state"}
 """The writable volumes of a pod."""
+_OFFLINE_VARIABLES: Final = {"HF_HUB_OFFLINE": "1", "RES_OPTIONS": "attempts:0"}
+"""Without these, each download waits for its timeout, and so does PyTorch's search for the name of each peer."""
 _NO_MESH_LABELS: Final = {"sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none"}
 _NO_MESH_ANNOTATIONS: Final = {"linkerd.io/inject": "disabled"}
 
@@ -51,7 +56,7 @@ class AgentPod:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PodOrder:
-    """All that a job determines of its pod."""
+    """All that a job determines of its pods."""
 
     job_uid: str
     data: str
@@ -59,6 +64,8 @@ class PodOrder:
     image: str | None = None
     gpus: int = 0
     needs: Needs | None = None
+    nodes: int = 1
+    """The number of pods, each with the GPUs and the needs."""
 
 
 def volumes_for(order: PodOrder, settings: PodSettings) -> list[Document]:
@@ -67,9 +74,23 @@ def volumes_for(order: PodOrder, settings: PodSettings) -> list[Document]:
     return [volume for volume in volumes if order.data in settings.only_for.get(volume["name"], (order.data,))]
 
 
-def training_job(name: str, order: PodOrder, settings: PodSettings, agent: AgentPod, *, is_pinned: bool) -> Document:
-    """Return the Job for one pod, from a checked template. A pod that ``is_pinned`` runs on the agent's node."""
+def slot_of(document: Document) -> str | None:
+    """Return the slot of a Job or a pod."""
+    slot: str | None = document["metadata"].get("labels", {}).get(SLOT_LABEL)
+    return slot
+
+
+def training_job(
+    name: str, order: PodOrder, settings: PodSettings, agent: AgentPod, *, is_pinned: bool, slot: str | None = None
+) -> Document:
+    """Return the Job of a client, from a checked template. If it ``is_pinned``, its pods run on the agent's node.
+
+    One Job has all pods, so that a queue admits them together, and the end of one ends the others.
+    """
     labels = {ROLE_LABEL: "training", JOB_LABEL: order.job_uid, "app.kubernetes.io/part-of": "fedjob"}
+    if slot is not None:
+        labels[SLOT_LABEL] = slot
+    indexed = {"completionMode": "Indexed", "completions": order.nodes, "parallelism": order.nodes}
     given = settings.template.get("metadata", {})
     pod_metadata = {
         "labels": given.get("labels", {}) | _NO_MESH_LABELS | labels,
@@ -87,7 +108,8 @@ def training_job(name: str, order: PodOrder, settings: PodSettings, agent: Agent
             "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": agent.name, "uid": agent.uid}],
         },
         "spec": {
-            "backoffLimit": 0,  # the member replaces a pod, with new keys
+            **(indexed if order.nodes > 1 else {}),
+            "backoffLimit": 0,  # the member replaces the pods, with new keys
             "ttlSecondsAfterFinished": TTL_SECONDS,
             "suspend": bool(settings.queue),
             "template": {"metadata": pod_metadata, "spec": pod},
@@ -111,7 +133,9 @@ def link_secret(job: Document, keys: LinkKeys) -> Document:
 def _pod_spec(secret: str, order: PodOrder, settings: PodSettings) -> Document:
     given = settings.template.get("spec", {})
     # Even a pod without GPUs installs its job's packages, and no job can bring a template with more room.
-    scratch = restricted.scratch_volumes(SCRATCH_PATHS, LARGE_SCRATCH_SIZE)
+    asked = order.needs and order.needs.ephemeral_storage
+    size = asked if asked and is_above(asked, LARGE_SCRATCH_SIZE) else LARGE_SCRATCH_SIZE
+    scratch = restricted.scratch_volumes(SCRATCH_PATHS, size)
     supply = settings.gpu_supply
     spec = restricted.restricted_pod(_trainer(secret, order, settings), scratch, given.get("securityContext", {}))
     spec = with_room(spec, order.needs, order.gpus, supply.resources)
@@ -139,14 +163,25 @@ def _trainer(secret: str, order: PodOrder, settings: PodSettings) -> Document:
     variables = {
         "FEDJOB_STATE_DIR": SCRATCH_PATHS["state"],
         **restricted.PROGRAM_VARIABLES,
-        **({} if settings.waives_isolation else {"HF_HUB_OFFLINE": "1"}),  # or each download waits for its timeout
+        **({} if settings.waives_isolation else _OFFLINE_VARIABLES),
         **(gpus_variable(order.gpus) if order.gpus else NO_GPUS),
     }
     trainer = given | _container(TRAINER, order.image or settings.image, PROGRAM, secret, variables)
     ours = {variable["name"] for variable in trainer["env"]}
     trainer["env"] += [variable for variable in given.get("env", ()) if variable["name"] not in ours]
-    trainer["resources"] = _without_gpus(given.get("resources", {}))  # the job says how many it takes
+    resources = _without_gpus(given.get("resources", {}))  # the job says how many it takes
+    trainer["resources"] = resources if order.nodes == 1 else _share_of(resources, order.nodes)
     return trainer
+
+
+def _share_of(resources: Document, nodes: int) -> Document:
+    """Return the resources of one of several pods, which divide the site's limits for a job among themselves."""
+    limits = {name: limit_share(name, limit, nodes) for name, limit in resources.get("limits", {}).items()}
+    requests = dict(resources.get("requests", {}))
+    for name, limit in limits.items():
+        if is_above(requests.get(name), limit):
+            requests[name] = limit
+    return {"limits": limits, "requests": requests}
 
 
 def _without_gpus(resources: Document) -> Document:

@@ -3,22 +3,20 @@
 Some clusters ignore NetworkPolicies, and others apply them a moment after a pod has started, to one family of addresses
 or to one interface. Many allow DNS to all pods, and queries can carry data. So the pod's probe lists its interfaces,
 and tries to reach the site's listener and the cluster's name servers. A server that is down proves nothing, so the
-member has to reach it. The probe cannot see a second policy that opens other addresses, so the policies are read too.
+member has to reach it. The further pods of the same client, its *peers*, are the only ones that the pod must reach.
 
 No NetworkPolicy closes the ports of the pod's own node. They are not tried, and the consent screen says so.
 """
 
 import socket
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from enum import Enum
 from ipaddress import ip_address
 from typing import Final
 
-from fedjob_agent._pods.kubernetes.api import Document
-from fedjob_agent._pods.kubernetes.documents import ROLE_LABEL
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target, family_of, is_blocked, own_resolver
 from fedjob_agent._pods.kubernetes.probe import PROBE_PORT, ProbeOrder, ProbeResult, Trial
 from fedjob_client._pods.kubernetes.listener import LISTENER_PORT, WORD_BYTES
@@ -65,6 +63,10 @@ class UnprovenError(Exception):
     """A check has shown nothing. The message names the server that has not answered."""
 
 
+class SeparatedError(Exception):
+    """A pod does not reach one of its peers. The message has the address."""
+
+
 def listener_word(hosts: Sequence[str]) -> bytes | None:
     """Return the word that stands for the listener's process; ``None`` unless it answers at all of its addresses."""
     words = set()
@@ -77,12 +79,15 @@ def listener_word(hosts: Sequence[str]) -> bytes | None:
     return words.pop() if len(words) == 1 and all(words) else None
 
 
-def release_if_isolated(pod_host: str, keys: LinkKeys, listener: Sequence[str], namespace: str) -> list[Opening]:
-    """Check a pod once, and return its ways out. Without any, it starts; otherwise its probe waits for the next check.
+def openings_of(
+    pod_host: str, keys: LinkKeys, listener: Sequence[str], namespace: str, peers: Sequence[str] = ()
+) -> list[Opening]:
+    """Check a pod once, and return its ways out. Its probe then waits for the next check, as do those of its peers.
 
     Raises:
         LinkError: The probe does not answer.
         UnprovenError: The listener or the name server does not answer the member.
+        SeparatedError: The pod has no way out, but none to a peer either.
     """
     with closing(dial(pod_host, PROBE_PORT, keys)) as link:
         sight = _tried(link, Trial(namespace=namespace))
@@ -99,8 +104,23 @@ def release_if_isolated(pod_host: str, keys: LinkKeys, listener: Sequence[str], 
                 return openings
         if _word_of_servers(listener, resolver) != word:
             raise UnprovenError("the Deployment listener")
-        link.send(ProbeOrder())
+        if peers:
+            _check_peers(link, peers, namespace)
     return []
+
+
+def release(pod_host: str, keys: LinkKeys) -> None:
+    """End a pod's probe, so that the job's image starts; raise `LinkError` if the probe does not answer."""
+    with closing(dial(pod_host, PROBE_PORT, keys)) as link:
+        link.send(ProbeOrder())
+
+
+def _check_peers(link: Link, peers: Sequence[str], namespace: str) -> None:
+    targets = tuple(Target(host=host, port=PROBE_PORT) for host in peers)
+    result = _tried(link, Trial(namespace=namespace, targets=targets, seconds=SERVER_SECONDS))
+    for target in targets:
+        if target not in result.reached:
+            raise SeparatedError(f"still does not reach its peer at {target}")
 
 
 def _tried(link: Link, trial: Trial) -> ProbeResult:
@@ -151,28 +171,3 @@ def _untested(interfaces: Iterable[Interface], pod_host: str, listener: Sequence
         elif interface.is_up or addresses:
             listed = ", ".join(interface.addresses) or "no address"
             yield Opening(Way.INTERFACE, f"has the second interface {interface.name} ({listed})")
-
-
-def policy_problem(policies: Iterable[Document], labels: Mapping[str, str]) -> str | None:
-    """Return why a namespace's NetworkPolicies leave some egress to a pod with these labels, if they do."""
-    rules_by_policy = {
-        policy["metadata"]["name"]: policy["spec"].get("egress")
-        for policy in policies
-        if "Egress" in policy["spec"]["policyTypes"] and _selects(policy["spec"].get("podSelector", {}), labels)
-    }
-    for name, rules in rules_by_policy.items():
-        if rules:
-            return f"the NetworkPolicy {name} allows egress; exclude the pods with {ROLE_LABEL}=training from it"
-    return None if rules_by_policy else "no NetworkPolicy denies egress; restore the chart's with `helm upgrade`"
-
-
-def _selects(selector: Document, labels: Mapping[str, str]) -> bool:
-    has_labels = selector.get("matchLabels", {}).items() <= labels.items()
-    return has_labels and all(_holds(expression, labels) for expression in selector.get("matchExpressions", ()))
-
-
-def _holds(expression: Document, labels: Mapping[str, str]) -> bool:
-    value = labels.get(expression["key"])
-    is_listed = value in expression.get("values", ())
-    outcomes = {"In": is_listed, "NotIn": not is_listed, "Exists": value is not None, "DoesNotExist": value is None}
-    return outcomes[expression["operator"]]

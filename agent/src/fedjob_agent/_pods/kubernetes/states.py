@@ -1,7 +1,8 @@
-"""Read from a Job, its pod and their events what the pod waits for, and why it has ended."""
+"""Read from a Job, its pods and their events what the pods wait for, and why they have ended."""
 
 import re
 from collections.abc import Sequence
+from enum import IntEnum, auto
 from typing import Final
 
 from fedjob_agent._pods.kubernetes.api import Document
@@ -14,9 +15,17 @@ from fedjob_protocol._kubernetes.objects import condition_of
 from fedjob_protocol._kubernetes.pods import faults, gpus
 
 MAX_DETAIL: Final = 500
+INDEX_ANNOTATION: Final = "batch.kubernetes.io/job-completion-index"
 _OF_IMAGE: Final = re.compile(r"Image|Registry|Signature|[Pp]ull(ing)? image")
 """Matches the kubelet's events about an image that it does not have yet."""
 _WAITS: Final = {Reason.GPU_UNAVAILABLE: PodWait.GPU, Reason.IMAGE_PULL_FAILED: PodWait.IMAGE}
+
+
+class _Stage(IntEnum):
+    PENDING = auto()
+    PLACED = auto()
+    PROBING = auto()
+    PROBED = auto()
 
 
 def waiting(cause: PodWait, detail: str) -> MemberWait:
@@ -83,6 +92,12 @@ def ending_of(pod: Document) -> Ending | None:
     return _ending_after(fault) if fault else Ending.CRASHED
 
 
+def worst_ending(pods: Sequence[Document]) -> tuple[Ending, Document] | None:
+    """Return why a Job's pods have ended, with the pod that was the cause. Its controller then removes the others."""
+    ended = [(ending, pod) for pod in pods if (ending := ending_of(pod))]
+    return max(ended, key=lambda pair: pair[0].value, default=None)
+
+
 def _ending_after(fault: faults.PodFault) -> Ending:
     if fault.is_disruption:
         return Ending.REMOVED
@@ -101,9 +116,48 @@ def has_finished(job: Document) -> bool:
     return is_deleted or any(condition_of(job.get("status"), kind).get("status") == "True" for kind in kinds)
 
 
+def has_stopped(pod: Document) -> bool:
+    """Return whether no container of a pod runs any more."""
+    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def node_of(pod: Document) -> int:
+    """Return the number of a pod among those of its Job. A Job of one pod gives it none."""
+    return int(pod["metadata"].get("annotations", {}).get(INDEX_ANNOTATION, 0))
+
+
+def are_placed(pods: Sequence[Document], nodes: int) -> bool:
+    """Return whether the scheduler has placed all pods of a Job."""
+    return sum(_stage_of(pod) >= _Stage.PLACED for pod in pods) == nodes
+
+
+def is_partial(pods: Sequence[Document], nodes: int) -> bool:
+    """Return whether some pods of a Job hold their resources, or run their probe, while they wait for others."""
+    stages = [_stage_of(pod) for pod in pods]
+    return any(0 < sum(stage >= least for stage in stages) < nodes for least in (_Stage.PLACED, _Stage.PROBING))
+
+
+def last_of(pods: Sequence[Document], nodes: int) -> Document | None:
+    """Return the pod that holds its Job up; ``None`` if that is one that does not exist."""
+    if len(pods) < nodes:
+        return None
+    return min(pods, key=lambda pod: (_stage_of(pod), "running" in state_of(pod, TRAINER)))
+
+
+def _stage_of(pod: Document) -> _Stage:
+    probe = state_of(pod, PROBE)
+    if "terminated" in probe:
+        return _Stage.PROBED
+    if "running" in probe:
+        return _Stage.PROBING
+    is_placed = pod["spec"].get("nodeName") or pod.get("status", {}).get("podIP")
+    return _Stage.PLACED if is_placed else _Stage.PENDING
+
+
 def gpus_of(jobs: Sequence[Document]) -> int:
     """Return the GPUs that some Jobs hold or wait for."""
-    return sum(gpus.gpus_of(job["spec"]["template"]) for job in jobs if not has_finished(job))
+    specs = [job["spec"] for job in jobs if not has_finished(job)]
+    return sum(spec.get("parallelism", 1) * gpus.gpus_of(spec["template"]) for spec in specs)
 
 
 def state_of(pod: Document, container: str) -> Document:

@@ -4,6 +4,9 @@ The pod begins with `Hello`. The member then sends `Install` if the job has a bu
 later for each step any `Model` and a `Step`. The pod answers `Install` with an `Outcome`, and `Load` and `Step` with
 the files that have changed, and an `Outcome`.
 
+A further pod of a client with several nodes gets `Follow` in place of `Load`, and afterwards only `Collect`, which it
+answers in the same way. The first pod sends `Finished` after each step, and its own files once it gets `Collect` too.
+
 An image may be of another release than its agent, so `Hello` has the number of its protocol. A pod refuses unknown
 fields, and a member ignores them.
 """
@@ -26,7 +29,7 @@ from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._tables.csv_columns import CsvColumns
 from fedjob_protocol.aggregator_api import MAX_TRACEBACK, TrainingReport
 from fedjob_protocol.config import ClientConfig
-from fedjob_protocol.wire import MAX_MESSAGE, Answer, Lines, Message, Metrics, Name, Sha256Digest, ShortText
+from fedjob_protocol.wire import MAX_MESSAGE, Answer, Lines, Message, Metrics, Name, Sha256Digest, ShortText, is_absent
 
 MAX_STATE_FILES: Final = 10_000
 MAX_MISSING: Final = 100
@@ -52,6 +55,16 @@ class Install(Message):
     digest: Sha256Digest
 
 
+class Node(Message):
+    """A pod's place among those of its client."""
+
+    rank: int
+    first: str
+    """The address of the first pod."""
+    key: str = Field(repr=False)
+    """The key and certificate that the pods share."""
+
+
 class Load(Message):
     """The job, with the site's paths and rules for its data."""
 
@@ -64,6 +77,21 @@ class Load(Message):
     statistics: Disclosure | None = None
     report: Reported
     threads: int
+    node: Node | None = Field(default=None, exclude_if=is_absent)
+
+
+class Follow(Message):
+    """Lets a further pod run the ranks that the first pod asks for."""
+
+    kind: Literal["follow"] = "follow"
+    config: ClientConfig
+    node: Node
+
+
+class Collect(Message):
+    """Asks a pod of a client with several nodes for its changed files."""
+
+    kind: Literal["collect"] = "collect"
 
 
 class Model(Message):
@@ -124,6 +152,12 @@ class Charge(Answer):
     examples: Count
 
 
+class Finished(Answer):
+    """The ranks of all nodes have ended a step, and written their files."""
+
+    kind: Literal["finished"] = "finished"
+
+
 class PodFacts(Facts):
     """All that the member knows of the job's trainer."""
 
@@ -149,6 +183,7 @@ class Failure(Answer):
     """The libraries that the job's code imports, and the image lacks."""
     step: Count | None = None
     """The local step after which values were first seen not to be finite."""
+    has_lost_node: bool = False
 
 
 class Outcome(Answer):
@@ -169,8 +204,8 @@ class Outcome(Answer):
     """After `Install`: the program starts again, with the job's packages, and waits for a new connection."""
 
 
-Request: TypeAlias = StateFile | Install | Load | Model | Step | Charged | Cancel
-Reply: TypeAlias = StateFile | Progress | Charge | Outcome
+Request: TypeAlias = StateFile | Install | Load | Follow | Collect | Model | Step | Charged | Cancel
+Reply: TypeAlias = StateFile | Progress | Charge | Finished | Outcome
 
 
 def parse_request(text: bytes) -> Request:

@@ -1,6 +1,8 @@
 """In a training pod: load the job and compute its steps, with the same code as a client that holds its own trainer."""
 
+import logging
 import os
+import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +19,8 @@ from fedjob_client._differential.mechanism import Mechanism
 from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._lifecycle.loader import TrainerLoader
 from fedjob_client._lifecycle.provenance import ProvenanceTracker
-from fedjob_client._pods.messages import Install, Load, Outcome, PodFacts
+from fedjob_client._nodes.following import follow
+from fedjob_client._pods.messages import Follow, Install, Load, Node, Outcome, PodFacts
 from fedjob_client._policy.job_code import installed, outline_of
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.stored_bundle import bundle_file
@@ -29,7 +32,13 @@ from fedjob_client._training.training import TrainingProgress, announced_example
 from fedjob_client._training.wrappers import table_of
 from fedjob_client.errors import RefusedError
 from fedjob_client.settings import Settings
-from fedjob_protocol._runtime.environment import PACKAGES_VARIABLE
+from fedjob_protocol._runtime.environment import (
+    FIRST_NODE_VARIABLE,
+    NODE_KEY_VARIABLE,
+    NODE_RANK_VARIABLE,
+    PACKAGES_VARIABLE,
+)
+from fedjob_protocol._runtime.process import EXIT_FATAL, exit_now
 from fedjob_protocol._steps.api import StepTask
 from fedjob_protocol._user_code.imports import ImportCertainty
 from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
@@ -37,6 +46,8 @@ from fedjob_protocol.config import ClientConfig, DataConfig
 
 NOWHERE: Final = "https://agent.invalid"
 """Stands for each address of the job's server, which a pod cannot reach."""
+
+_log = logging.getLogger(__name__)
 
 
 class MissingLibrariesError(RefusedError):
@@ -78,9 +89,9 @@ class PodJob:
         self.arrivals = root / "_state"
         """The folder for the state's files, which come before the job."""
 
-    def place_state(self, config: ClientConfig) -> Path:
-        """Move the files that have arrived to the client's folder, and return that."""
-        folder = self._root / config.job_uid / f"client-{config.index}"
+    def place_state(self, config: ClientConfig, part: str = "") -> Path:
+        """Move the files that have arrived to the client's folder, or to a ``part`` of it, and return that."""
+        folder = self._root / config.job_uid / f"client-{config.index}" / part
         folder.parent.mkdir(parents=True)
         if self.arrivals.exists():
             self.arrivals.rename(folder)
@@ -106,6 +117,8 @@ class PodJob:
         if code := os.environ.get(FETCHED_VARIABLE):
             os.chdir(code)
             config = config.model_copy(update={"trainer_path": code})
+        if request.node:
+            _become(request.node)
         self._site = SitePolicy(statistics=request.statistics, report=request.report)
         # With the address of a server, the loader treats the client as a site's.
         settings = Settings(state_dir=self._root, threads=request.threads, site=self._site, server_urls=(NOWHERE,))
@@ -114,6 +127,14 @@ class PodJob:
         check_support(loaded)
         self._facts = _facts_of(loaded)
         self._loaded = loaded
+        return Answered(Outcome())
+
+    def follow(self, request: Follow) -> Answered:
+        """Run the ranks that the first pod asks for, until this pod ends."""
+        if code := os.environ.get(FETCHED_VARIABLE):
+            os.chdir(code)
+        _become(request.node)
+        threading.Thread(target=_follow_or_exit, name="follower", daemon=True).start()
         return Answered(Outcome())
 
     def answer(self, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> Answered:
@@ -142,6 +163,20 @@ class PodJob:
         kept = rounds_of(self._root, config.job_uid, config.index, job.keeper.settings.job_digest).read()
         comparison = next((item for item in kept if item.round == task.round), None)
         return Answered(Outcome(evaluation=view, comparison=comparison))
+
+
+def _become(node: Node) -> None:
+    os.environ[NODE_RANK_VARIABLE] = str(node.rank)
+    os.environ[FIRST_NODE_VARIABLE] = node.first
+    os.environ[NODE_KEY_VARIABLE] = node.key
+
+
+def _follow_or_exit() -> None:
+    try:
+        follow(os.environ)
+    except BaseException:  # noqa: BLE001 - logged; the first pod would otherwise wait for this one in vain
+        _log.exception("this pod cannot follow the first")
+        exit_now(EXIT_FATAL)
 
 
 def _round(job: Loaded, task: StepTask, model: LoadedModel | None, progress: TrainingProgress) -> Answered:

@@ -19,7 +19,10 @@ from fedjob_client._pods.messages import (
     Cancel,
     Charge,
     Charged,
+    Collect,
     Failure,
+    Finished,
+    Follow,
     Hello,
     Install,
     Load,
@@ -32,11 +35,12 @@ from fedjob_client._pods.messages import (
 )
 from fedjob_client._pods.pod_job import Answered, MissingLibrariesError, PodJob
 from fedjob_client._pods.state import WorkingState, write_file
+from fedjob_client._scripts.trainer import TENSOR_FOLDER
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.trainer_thread import Worker
 from fedjob_client._training.model_files import LoadedModel, decoded
 from fedjob_client._training.training import TrainingProgress
-from fedjob_client.errors import Cancelled, NonFiniteError, public_message, raised_by_user
+from fedjob_client.errors import Cancelled, NodeLostError, NonFiniteError, public_message, raised_by_user
 from fedjob_client.trainer import Params
 from fedjob_protocol._codes.reasons import Reason
 from fedjob_protocol._codes.routes import PROTOCOL_VERSION, __version__
@@ -76,6 +80,7 @@ class Server:
         self._charges = queue.SimpleQueue[Charge]()
         self._is_charged = queue.SimpleQueue[bool]()
         self._must_restart = False
+        self._has_followers = False
         self._woken, self._waker = socket.socketpair()
 
     def serve(self) -> None:
@@ -104,13 +109,19 @@ class Server:
             case Load():
                 self._state = WorkingState(self._job.place_state(request.config))
                 self._run("loading the job", partial(self._job.load, request))
+                self._has_followers = request.node is not None
+            case Follow():
+                self._state = WorkingState(self._job.place_state(request.config, TENSOR_FOLDER))
+                self._run("following the first pod", partial(self._job.follow, request))
+            case Collect() if self._state:
+                link.send(Outcome(removed=self._state.send_changes(link)))
             case Model():
                 self._take_model(request)
             case Step():
                 model = replace(self._model, initial=self._initial) if request.has_model and self._model else None
                 self._progress = TrainingProgress()
                 self._run(f"round {request.task.round}", partial(self._job.answer, request.task, model, self._progress))
-            case Cancel() | Charged():  # its step has ended meanwhile
+            case Cancel() | Charged() | Collect():  # its step has ended meanwhile
                 pass
 
     def _take_model(self, request: Model) -> None:
@@ -137,10 +148,19 @@ class Server:
         result = future.result()
         if isinstance(result, TrainerFailed):
             result = Answered(Outcome(failure=_failure_of(result, self._worker.error)))
+        if self._has_followers:
+            self._await_turn()
         removed = self._state.send_changes(self._link) if self._state else ()
         outcome = result.outcome.model_copy(update={"facts": self._job.facts(), "removed": removed})
         self._link.send(outcome, result.blocks)
         self._must_restart = outcome.restarts
+
+    def _await_turn(self) -> None:
+        """Wait until the member has the files of the further pods, which the state of this one names."""
+        self._link.send(Finished())
+        while True:
+            if self._link.wait(None) and isinstance(parse_request(self._link.receive()), Collect):
+                return
 
     def _attend(self, future: "Future[Answered | TrainerFailed]") -> None:
         """Pass on progress, charges and a cancellation until the work has ended."""
@@ -188,4 +208,5 @@ def _failure_of(failed: TrainerFailed, error: Exception | None) -> Failure:
         traceback=failed.traceback,
         missing=error.names[:MAX_MISSING] if isinstance(error, MissingLibrariesError) else (),
         step=error.step if isinstance(error, NonFiniteError) else None,
+        has_lost_node=isinstance(error, NodeLostError),
     )

@@ -2,16 +2,22 @@
 
 The pod has written the files, so the member only stores them. Those that could be pickles get a suffix, under which no
 program beside the site's key reads them. Personal layers and baselines keep their names, for the site's own commands.
+
+A further pod of a client has only tensors, and names its files from there. The member keeps them in a subfolder of
+the first pod's, as a client does whose nodes run on one machine.
 """
 
 import os
-import shutil
+import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final, TypeAlias
 
 from fedjob_client._pods.messages import MAX_STATE_FILES, StateFile
+from fedjob_client._remote.disk_space import has_room
+from fedjob_client._scripts.trainer import TENSOR_FOLDER
 from fedjob_client.errors import ColumnError
 from fedjob_protocol._codes.errors import quote
 from fedjob_protocol._runtime.link import BLOCK_BYTES, FrameError, Link
@@ -21,9 +27,8 @@ SUFFIX: Final = ".pod"
 HARMLESS: Final = (".safetensors", ".problem")
 INCOMING: Final = ".incoming"
 """The member's name for a file that has not arrived whole."""
-RESERVE_BYTES: Final = 256 << 20
-"""Room that stays free for the audit log and the ledgers; at most a tenth of the disk."""
 MAX_DEPTH: Final = 16
+_OF_FURTHER_NODE: Final = re.compile(rf"{TENSOR_FOLDER}/node-[0-9]+(/|$)")
 
 Versions: TypeAlias = dict[str, tuple[int, int, int]]
 
@@ -31,16 +36,22 @@ Versions: TypeAlias = dict[str, tuple[int, int, int]]
 class StoredState:
     """The member's copy. Its methods raise `DataError` if the disk fails, and `FrameError` for a bad name."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, node: int = 0) -> None:
         self._folder = folder
+        self._prefix = f"{TENSOR_FOLDER}/node-{node}/" if node else ""
         self._names: set[str] = set()
+
+    def of_node(self, node: int) -> "StoredState":
+        """Return the part of a further pod."""
+        return StoredState(self._folder, node)
 
     def send(self, link: Link) -> None:
         """Give a new pod all files, also those that a process has left before the site had pods."""
         try:
             files = _files_in(self._folder)
             files.pop(INCOMING, None)
-            by_name = {stored.removesuffix(SUFFIX): files[stored] for stored in sorted(files)}  # a pod's file wins
+            own = sorted(filter(self._is_own, files))  # a pod's file comes last, and wins
+            by_name = {stored.removeprefix(self._prefix).removesuffix(SUFFIX): files[stored] for stored in own}
             for name, file in by_name.items():
                 _send_file(link, name, file)
         except OSError as error:
@@ -55,8 +66,7 @@ class StoredState:
             raise FrameError(f"its state has more than {MAX_STATE_FILES} files")
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)  # a state may hold examples
-            disk = shutil.disk_usage(self._folder)
-            if link.unread + min(RESERVE_BYTES, disk.total // 10) > disk.free:
+            if not has_room(self._folder, link.unread):
                 raise self._disk_error(f"no room for {link.unread:,} more bytes")
             write_durably(stored, link.payload_blocks(), temporary=self._folder / INCOMING)
             for file in earlier:
@@ -76,6 +86,9 @@ class StoredState:
         except OSError as error:
             raise self._disk_error(error.strerror) from error
 
+    def _is_own(self, stored: str) -> bool:
+        return stored.startswith(self._prefix) if self._prefix else not _OF_FURTHER_NODE.match(stored)
+
     def _prune(self, folder: Path) -> None:
         while folder != self._folder and not any(folder.iterdir()):
             folder.rmdir()
@@ -88,6 +101,9 @@ class StoredState:
         is_plain = name.isprintable() and "\\" not in name and not {"", ".", "..", INCOMING}.intersection(parts)
         if not is_plain or len(parts) > MAX_DEPTH:
             raise FrameError(f"its state has a file with the name {quote(name)}, which is not a plain relative path")
+        name = self._prefix + name
+        if not self._is_own(name):
+            raise FrameError(f"its state has the file {quote(name)}, which belongs to another pod")
         if name.endswith(HARMLESS):
             return [self._folder / name]
         if name.endswith(SUFFIX):  # the plain name is the place of another file
@@ -111,14 +127,19 @@ class WorkingState:
         """Send the files that are new or have changed, and return the names of those that are gone."""
         before = self._versions
         self._versions = self._current_versions()
-        for name, version in self._versions.items():
-            if before.get(name) != version:
+        changed = [name for name, version in self._versions.items() if before.get(name) != version]
+        for name in sorted(changed, key=lambda name: not name.startswith(f"{TENSOR_FOLDER}/")):  # the others name these
+            with suppress(FileNotFoundError):  # see `_current_versions`
                 _send_file(link, name, self._folder / name)
         return tuple(before.keys() - self._versions.keys())
 
     def _current_versions(self) -> Versions:
-        statuses = {name: file.stat() for name, file in _files_in(self._folder).items()}
-        return {name: (status.st_ino, status.st_size, status.st_ctime_ns) for name, status in statuses.items()}
+        versions = {}
+        for name, file in _files_in(self._folder).items():
+            with suppress(FileNotFoundError):  # after a failure on another node, ranks may still rename their files
+                status = file.stat()
+                versions[name] = (status.st_ino, status.st_size, status.st_ctime_ns)
+        return versions
 
 
 def write_file(link: Link, folder: Path, name: str) -> None:

@@ -30,6 +30,10 @@ class PodSettings(Message):
     """The images that jobs may name: a repository, one digest of it, or a prefix that ends with ``/``."""
     max_gpus: int = Field(default=0, ge=0)
     """The most GPUs of all pods together."""
+    max_nodes: int = Field(default=1, ge=1)
+    """The most pods of one job."""
+    multi_node_jobs: int = Field(default=1, ge=1)
+    """The jobs that can have several pods at the same time. The chart has a NetworkPolicy for each."""
     gpu_resources: FreeForm = Field(default=RESOURCES_PER_GPU)
     """``requests`` and ``limits`` for each GPU of a pod."""
     gpu_claim_template: str | None = None
@@ -59,7 +63,7 @@ class PodSettings(Message):
 
     @property
     def limits(self) -> Document:
-        """The most of each resource that one pod may have."""
+        """The most of each resource that the pods of one job may have together."""
         return as_object(as_object(self.container.get("resources")).get("limits"))
 
     @property

@@ -2,10 +2,11 @@
 
 import pytest
 
-from fedjob_agent._pods.kubernetes.documents import AgentPod, PodOrder, training_job
+from fedjob_agent._pods.kubernetes.documents import AgentPod, PodOrder, slot_of, training_job
 from fedjob_agent._pods.kubernetes.template import check_template
 from fedjob_client._policy.pod_settings import PodSettings
 from fedjob_client.errors import SettingsError
+from fedjob_protocol._kubernetes.pods.needs import Needs
 
 AGENT = AgentPod(name="agent-1", uid="uid-1")
 CLAIMS = {
@@ -50,6 +51,25 @@ def test_the_jobs_image_follows_a_probe_of_the_agents_image_without_data_or_gpus
 def test_a_pod_requests_room_for_each_gpu_within_the_sites_limits(resources, cpu, memory):
     (trainer,) = pod(site({"containers": [{"resources": resources}]}), gpus=2)["containers"]
     assert trainer["resources"]["requests"] == {"cpu": cpu, "memory": memory, "nvidia.com/gpu": "2"}
+
+
+def test_several_pods_are_one_job_and_divide_the_sites_limits():
+    resources = {"limits": {"cpu": "1", "memory": "12Gi"}, "requests": {"cpu": "500m", "memory": "1Gi"}}
+    settings = site({"containers": [{"resources": resources}]}, queue="gpus")
+    order = PodOrder(job_uid="j", data="scans", gpus=1, nodes=3)
+    whole = training_job("training-1", order, settings, AGENT, is_pinned=False, slot="0")
+    spec = whole["spec"]
+    assert (spec["completionMode"], spec["parallelism"], spec["completions"]) == ("Indexed", 3, 3)
+    assert (spec["suspend"], spec["backoffLimit"]) == (True, 0)
+    assert slot_of(whole) == slot_of(spec["template"]) == "0"
+    each = {"cpu": "333m", "memory": "4Gi", "nvidia.com/gpu": "1"}
+    assert spec["template"]["spec"]["containers"][0]["resources"] == {"limits": each, "requests": each}
+    assert slot_of(job(settings)["spec"]["template"]) is None
+
+
+def test_the_volume_of_the_state_grows_to_the_jobs_disk_space():
+    volumes = pod(site(), needs=Needs(ephemeral_storage="900Gi"))["volumes"]
+    assert {"name": "state", "emptyDir": {"sizeLimit": "900Gi"}} in volumes
 
 
 def test_a_pod_without_gpus_sees_none_whatever_the_template_says():

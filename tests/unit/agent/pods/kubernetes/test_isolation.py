@@ -14,8 +14,10 @@ import psutil
 import pytest
 
 from fedjob_agent._pods.kubernetes import isolation, network, probe
-from fedjob_agent._pods.kubernetes.isolation import UnprovenError, Way, policy_problem, release_if_isolated
+from fedjob_agent._pods.kubernetes.documents import SLOT_LABEL
+from fedjob_agent._pods.kubernetes.isolation import SeparatedError, UnprovenError, Way, openings_of, release
 from fedjob_agent._pods.kubernetes.network import Interface, Resolver, Target
+from fedjob_agent._pods.kubernetes.policies import policy_problem
 from fedjob_client._pods.kubernetes import listener
 from fedjob_client._pods.link import HOST_VARIABLE, LinkKeys, dial
 from fedjob_protocol._runtime.link import LinkError
@@ -124,12 +126,12 @@ def name_server(host):
             server.shutdown()
 
 
-def check(host, *listeners):
+def check(host, *listeners, peers=()):
     """Return the openings, once the probe listens."""
 
     def checked():
         with suppress(LinkError):
-            return [release_if_isolated(host, KEYS, listeners or [host], "north")]
+            return [openings_of(host, KEYS, listeners or [host], "north", peers)]
 
     return wait_until(checked, "the probe")[0]
 
@@ -144,7 +146,26 @@ def test_a_pod_is_held_until_the_policy_applies(host, released, allow):
         assert not released.done()
         allow()
         assert check(host) == []
-    assert released.result(timeout=30)
+    assert not released.done()
+
+    def is_released():
+        with suppress(LinkError):
+            release(host, KEYS)
+        return released.done()
+
+    wait_until(is_released, "the probe's end")
+    assert released.result()
+
+
+def test_a_pod_has_to_reach_its_peers_and_nothing_else(host, released, allow):
+    peer = loopback()
+    with listening(host), socket.create_server((peer, probe.PROBE_PORT)):
+        assert ways(check(host, peers=[peer])) == [Way.PODS]
+        allow()
+        with pytest.raises(SeparatedError, match=peer):
+            check(host, peers=[peer])
+        allow(lambda target: target.host == peer)
+        assert check(host, peers=[peer]) == []
 
 
 def test_one_connection_among_failures_holds_the_pod(host, released, allow):
@@ -338,6 +359,29 @@ def test_a_second_policy_with_egress_is_named(selector, is_open):
     spec = {"podSelector": selector, "policyTypes": ["Egress"], "egress": [{"ports": [{"port": 53}]}]}
     problem = policy_problem([DENIAL, {"metadata": {"name": "dns"}, "spec": spec}], {"role": "training"})
     assert "dns allows egress" in problem if is_open else problem is None
+
+
+OWN_SLOT = {"podSelector": {"matchLabels": {SLOT_LABEL: "1"}}}
+
+
+@pytest.mark.parametrize(
+    ("rules", "slot", "is_open"),
+    [
+        ([{"to": [OWN_SLOT]}], "1", False),
+        ([{"to": [OWN_SLOT]}], "0", True),
+        ([{"to": [OWN_SLOT]}], None, True),
+        ([{"to": [OWN_SLOT]}, {"ports": [{"port": 53}]}], "1", True),
+        ([{"to": []}], "1", True),
+        ([{"to": [OWN_SLOT | {"namespaceSelector": {}}]}], "1", True),
+        ([{"to": [OWN_SLOT, {"ipBlock": {"cidr": "10.0.0.0/8"}}]}], "1", True),
+        ([{"to": [OWN_SLOT, {"podSelector": {}}]}], "1", True),
+        ([{"to": [{"podSelector": {"matchExpressions": [{"key": SLOT_LABEL, "operator": "Exists"}]}}]}], "1", True),
+    ],
+)
+def test_a_policy_may_open_only_the_slot_of_the_pods_job(rules, slot, is_open):
+    spec = OWN_SLOT | {"policyTypes": ["Egress"], "egress": rules}
+    problem = policy_problem([DENIAL, {"metadata": {"name": "peers"}, "spec": spec}], {SLOT_LABEL: "1"}, slot)
+    assert "peers allows egress" in problem if is_open else problem is None
 
 
 def test_a_pod_needs_a_policy():
