@@ -37,7 +37,7 @@ def test_a_client_of_two_pods_keeps_its_digest_when_either_is_lost(tmp_path):
 
     with PodConsortium(tmp_path / "heart") as heart:
         write_files(heart.home, {"train.py": held_script()})
-        heart.add_sites({"north": pods})
+        heart.add_sites({"north": pods}, confirming=["--without-secure-aggregation"])
         cluster = heart.clusters["north"]
         cluster.gpus = 2
         run = heart.approved(document)

@@ -17,7 +17,7 @@ class PodConsortium(Consortium):
         super().__init__(folder, *options, url=url)
         self.clusters = {}
 
-    def add_sites(self, pods, *options, data="patients", write=None, variables=None) -> None:
+    def add_sites(self, pods, *options, data="patients", write=None, variables=None, confirming=()) -> None:
         """Let sites join and confirm their keys.
 
         Args:
@@ -26,6 +26,7 @@ class PodConsortium(Consortium):
             data: The name of the data set.
             write: Writes a site's data into its folder with a seed, and returns their path.
             variables: Further variables of some sites' programs.
+            confirming: Options of `fedjob-client confirm`.
         """
         assert self.hub
         write = write or (lambda folder, seed: write_patients(folder / "patients.csv", seed))
@@ -37,13 +38,13 @@ class PodConsortium(Consortium):
             invitation = self.home / f"{name}.invitation"
             agent = Agent(path.parent, invitation, path, "--code", "Ask", *options, data=data, **own)
             self.agents[name] = self.enter_context(agent)
-        self.confirm_keys()
+        self.confirm_keys(*confirming)
 
-    def confirm_keys(self):
+    def confirm_keys(self, *options):
         """Wait for the offers of all sites, and let them confirm their keys."""
         hub = self.hub
         wait_until(lambda: all(map(hub.catalogue().sites.get, self.agents)), lambda: f"all offers{self.logs()}")
-        confirm(self.agents, *(["--without-secure-aggregation"] if len(self.agents) < 3 else []))
+        confirm(self.agents, *options)
 
     def restart(self, name, settings):
         """Stop a site's agent, and start it on the same state folder with other settings of its pods."""
