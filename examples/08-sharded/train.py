@@ -101,7 +101,7 @@ def main() -> None:
             loss.backward()
             optimizer.step()
             optimizer.zero_grad()
-        epoch.report(num_examples=args.steps * BATCH, loss=loss.item())
+        epoch.report(num_examples=args.steps * BATCH, metrics={"loss": loss.item()})
 
 
 if __name__ == "__main__":

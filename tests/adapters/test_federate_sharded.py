@@ -73,11 +73,11 @@ def test_a_sharding_trainer_gives_the_updates_of_replicas_and_survives_a_restart
         assert client.trainer.ready.model.is_sharded
         assert_close(client.base, replicas.base, 0)
         assert_close(client.train(1).delta, expected[0])
-        second = client.train(2).delta
-        assert_close(second, expected[1])
+        assert_close(client.train(2).delta, expected[1])
         assert client.evaluate(2)["loss"] == pytest.approx(loss)
+        third = client.bits(3)
         client.job.discard_trainer()
-        assert_close(client.train(2).delta, second, 0)
+        assert client.bits(3) == third
 
 
 def test_a_script_with_fully_shard_saves_its_model_for_transformers(tmp_path):
@@ -88,7 +88,7 @@ from torch.distributed.fsdp import fully_shard
 from fedjob_client import script
 
 torch.distributed.init_process_group("gloo")
-model = transformers.AutoModelForCausalLM.from_pretrained(sys.argv[1])
+model = transformers.AutoModelForCausalLM.from_pretrained(sys.argv[1], dtype=torch.float32)
 fully_shard(model, mesh=torch.distributed.init_device_mesh("cpu", (torch.distributed.get_world_size(),)))
 list(script.rounds(model))
 """

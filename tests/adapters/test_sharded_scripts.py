@@ -140,7 +140,7 @@ def test_each_rank_keeps_its_shards_of_two_rounds_and_notices_their_loss(start, 
 
 def test_ranks_with_equal_state_store_one_copy(start, tmp_path):
     text = edited(SCRIPT, before="divided = []; keep = [{'sum': torch.zeros(1 << 19)}]", within="keep[0]['sum'] += 1")
-    client = start(text.replace("rows[rank :: ranks or 1]", "rows"), torchrunProcesses=3)
+    client = start(text.replace("rows[rank :: ranks or 1]", "rows").replace("0 if rank else ", ""), torchrunProcesses=3)
     client.train(1)
     client.job.discard_trainer()
     client.train(2)

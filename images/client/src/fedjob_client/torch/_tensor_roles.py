@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import torch
 
+from fedjob_client._shards import shard_of
 from fedjob_client.errors import TrainerError
 from fedjob_client.torch._tensors import Fingerprint, fingerprint, in_mode, is_dense, is_finite, tensors_of
 from fedjob_protocol._codes.errors import shortened
@@ -209,12 +210,15 @@ def _is_continuous(value: Any) -> bool:
 
 def _adapter_names(model: Any) -> dict[int, list[str]]:
     """Return the names in ``adapter_model.safetensors``, by the identity of the tensor."""
+    tensors = model.state_dict(keep_vars=True)
+    shards = {key: shard_of(value) for key, value in tensors.items()}  # PEFT would gather copies of whole ones
+    owners = {id(shards[key]): id(value) for key, value in tensors.items()}
     state = sys.modules["peft"].get_peft_model_state_dict(
-        model, model.state_dict(keep_vars=True), model.active_adapter, save_embedding_layers=False
+        model, dict(shards), model.active_adapter, save_embedding_layers=False
     )
     names: dict[int, list[str]] = {}
     for name, value in state.items():
-        names.setdefault(id(value), []).append(name)
+        names.setdefault(owners.get(id(value), 0), []).append(name)
     for key, value in model.named_parameters():
         if value.requires_grad and id(value) not in names:
             raise TrainerError(f"PEFT saves no {key!r}, which is trainable: add its module to modules_to_save")
