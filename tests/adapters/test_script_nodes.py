@@ -120,14 +120,14 @@ def test_a_killed_rank_or_torchrun_is_no_fault_and_changes_no_bit(start, tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("fault", "message", "frame"),
+    ("fault", "message"),
     [
         # Rank 0 fails first, and tells so a second before rank 1 does.
-        ("leave(); time.sleep(1); 1 / 0", "ZeroDivisionError", "exec(open("),
-        ("import ctypes; ctypes.string_at(0)", "the script's process crashed: Segmentation fault", "exec(open("),
+        ("leave(); time.sleep(1); 1 / 0", "ZeroDivisionError"),
+        ("import ctypes; ctypes.string_at(0)", "the script's process crashed: Segmentation fault"),
     ],
 )
-def test_the_rank_that_breaks_a_collective_is_named_with_its_stack(start, tmp_path, fault, message, frame):
+def test_the_rank_that_breaks_a_collective_is_named_with_its_stack(start, tmp_path, fault, message):
     script = Script(tmp_path)
     leave = """
 def leave():
@@ -140,7 +140,7 @@ def leave():
     client = start(script.text, torchrunProcesses=1, nodes=2)
     with pytest.raises(TrainerError, match=f"^rank 1 on node 1: {message}") as caught:
         client.train(1)
-    assert frame in str(caught.value.__cause__)
+    assert "exec(open(" in str(caught.value.__cause__)
 
 
 def test_ranks_wait_for_a_round_beyond_the_timeout_of_their_group(start, monkeypatch):

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 _TITLE: Final = "Each client runs the script. Use this file with `fedjob check`, `fedjob run` or `fedjob submit`."
 _HINTS: Final = (
     (
-        'A group can have `args: [--lr, "0.1"]`, `gpus: 1`, `torchrunProcesses: 2`, and `data: {path: FOLDER}`, which '
-        "script.context().data_path() returns."
+        'A group can have `args: [--lr, "0.1"]`, `gpus: 1`, `torchrunProcesses: 2`, `nodes: 2`, and '
+        "`data: {path: FOLDER}`, which script.context().data_path() returns."
     ),
     (
         "On a cluster, each client gets a volume for the script's state; `clientState: {size: 5Gi}` sets its size. "

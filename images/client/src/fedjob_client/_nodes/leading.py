@@ -145,10 +145,11 @@ class _Nodes:
         _log.info("waiting for the client's further nodes at port %d", NODE_PORT)
         while missing := [node for node in further if node not in followers]:
             link, hello = self._next_caller(server, f"{_named(missing)} of this client has not connected")
-            for node in [node for node, earlier in followers.items() if earlier.wait(0)]:  # it has gone meanwhile
-                followers.pop(node).close()
-            if link and isinstance(hello, NodeHello) and hello.node in missing:
-                followers[hello.node] = link
+            node = hello.node if isinstance(hello, NodeHello) else 0
+            for gone in [other for other, earlier in followers.items() if other == node or earlier.wait(0)]:
+                followers.pop(gone).close()
+            if link and node in further:
+                followers[node] = link
             elif link:
                 link.close()
         return followers[1].own_address
