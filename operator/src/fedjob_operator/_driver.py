@@ -513,7 +513,7 @@ class Supervisor:
 
     def pods(self) -> list[PodView]:
         """Return the pods of these jobs; may be called from another thread."""
-        return [pod for driver in self._drivers() for pod in driver.cache.pods()]
+        return [part for driver in self._drivers() for pod in driver.cache.pods() for part in pod.parts]
 
     def _drivers(self) -> list[JobDriver]:
         return [driver for job in tuple(self._jobs.values()) if (driver := job.driver)]

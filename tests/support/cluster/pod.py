@@ -49,6 +49,7 @@ LOOK_SECONDS = 0.2
 PULL_SECONDS = 1.0
 _SERVICE = re.compile(r"(?<=[/@])([a-z0-9-]+\.[a-z0-9-]+\.svc):")
 """Name of a Service in a URL: there is no DNS here."""
+_FIRST_NODE = re.compile(r"[a-z0-9-]+-nodes-[0-9]+\.[a-z0-9-]+\.svc")
 MAX_BACK_OFF_SECONDS = 8.0
 LOCK_PORT = 6009
 FIRST = 20
@@ -367,13 +368,19 @@ class PodLife:
     async def _resolved(self, value: str) -> str:
         """Replace each Service name in an environment value with the address of one of its pods."""
         for host in set(_SERVICE.findall(value)):
-            name, namespace = host.split(".")[:2]
-            service = await self._node.call("GET", path("services", namespace, name))
-            wanted = ",".join(f"{key}={text}" for key, text in service["spec"]["selector"].items())
-            pods = await self._node.call("GET", path("pods", namespace) + f"?labelSelector={quote(wanted)}")
-            addresses = [pod["status"]["podIP"] for pod in pods["items"] if pod.get("status", {}).get("podIP")]
+            addresses = await self._endpoints(host)
             value = value.replace(f"{host}:", f"{addresses[0]}:") if addresses else value
+        while _FIRST_NODE.fullmatch(value):
+            value = next(iter(await self._endpoints(value)), value)
+            await asyncio.sleep(LOOK_SECONDS)
         return value
+
+    async def _endpoints(self, host: str) -> list[str]:
+        name, namespace = host.split(".")[:2]
+        service = await self._node.call("GET", path("services", namespace, name))
+        wanted = ",".join(f"{key}={text}" for key, text in service["spec"]["selector"].items())
+        pods = await self._node.call("GET", path("pods", namespace) + f"?labelSelector={quote(wanted)}")
+        return [pod["status"]["podIP"] for pod in pods["items"] if pod.get("status", {}).get("podIP")]
 
     def _restarts(self, code: int) -> bool:
         policy = self._pod["spec"]["restartPolicy"]

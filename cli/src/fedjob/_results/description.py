@@ -29,7 +29,7 @@ from fedjob._results.utilization import utilization_lines
 from fedjob._results.workload import export_of
 from fedjob._tables import with_spelt_levels
 from fedjob_operator._api.kept_models import kept_digests, rounds_in_words
-from fedjob_operator._api.resolve import algorithm_name, group_size, rounds_text, yields_model
+from fedjob_operator._api.resolve import algorithm_name, group_size, nodes_of, rounds_text, yields_model
 from fedjob_operator._api.results import folder_text
 from fedjob_operator._api.status import FederatedJobStatus, Summary, training_end
 from fedjob_operator._api.types import ConditionStatus, ConditionType, Document, Phase, ResultsState
@@ -367,6 +367,12 @@ def hosts(job: FederatedJob) -> str:
     return "; ".join(parts)
 
 
+def _nodes(job: FederatedJob) -> str:
+    """Say which groups have clients with several nodes; empty if none has."""
+    groups = (group for group in job.spec.client_groups if nodes_of(group) > 1)
+    return "; ".join(f"{nodes_of(group)} for each client of {group.name}" for group in groups)
+
+
 def _verdicts(job: FederatedJob) -> list[str]:
     """Return a line for each verdict of the sites of a federation."""
     sites = job.status.federation.sites if job.status.federation else ()
@@ -426,6 +432,7 @@ def facts(job: FederatedJob, described: Description) -> list[tuple[str, str]]:
         *(("training", line) for line in training_lines(job) if described.state == Phase.RUNNING),
         *(("sites", line) for line in _verdicts(job)),
         ("hosts", hosts(job)),
+        ("nodes", _nodes(job)),
         ("GPUs", summary.gpus),
         *utilization_lines(job),
         (

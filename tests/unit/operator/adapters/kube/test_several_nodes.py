@@ -131,10 +131,10 @@ def test_half_a_client_is_released_with_growing_pauses_until_all_of_it_fits():
             assert (gpus.requested, gpus.held, gpus.waiting) == (2, 1, 1)
             assert any("1 GPU is missing" in message and FURTHER in message for message in messages(cluster, "job"))
             held_seconds = 0
-            for _ in range(1200):
-                await asyncio.sleep(1)
-                held_seconds += len(cluster.placed())
-            assert 100 < held_seconds < 400
+            for _ in range(120):
+                await asyncio.sleep(5)
+                held_seconds += 5 * len(cluster.placed())
+            assert 60 < held_seconds < 260
             assert any("only 1 of its 2 pods found a node" in message for message in messages(cluster, "job"))
             cluster.add_node(1)
             await cluster.until_trained("job", 420)
@@ -199,14 +199,16 @@ def test_clients_that_each_got_half_take_turns():
 
 def test_a_job_gives_way_with_whole_clients():
     async def scenario(loop, rng):
-        async with cluster_with(loop, rng, 2) as cluster:
+        async with cluster_with(loop, rng, 0) as cluster:
+            in_order = cluster.gpu_pods
+            cluster.gpu_pods = lambda job="": sorted(in_order(job), key=lambda pod: "client-1" in name_of(pod))
             for name in ("one", "two"):
                 cluster.apply(name, sharded(2, rounds=2))
-                await asyncio.sleep(5)
-            await asyncio.sleep(300)
-            cluster.api.drop(PODS, cluster.placed()[0])
-            cluster.add_node(2)
-            await cluster.until_complete(1500)
+                await asyncio.sleep(2)
+            cluster.add_node(4)
+            await cluster.until_complete(400)
+            trials = (status.get("givingWay", {}).get("trial", {}) for status in cluster.history["two"])
+            assert {trial["gpus"] for trial in trials if trial.get("role") == "Giving"} == {2}
 
     play(0, scenario)
 
