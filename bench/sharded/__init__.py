@@ -1,0 +1,1 @@
+"""Rounds of one client whose ranks share a model with FSDP2. Start with `sharded_round`."""
