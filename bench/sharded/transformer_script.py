@@ -101,7 +101,7 @@ def train(folder: Path, width: int, layers: int, tokens: int, rounds: int) -> No
         optimizer.step()
         optimizer.zero_grad()
         trainings.append((began, together()))
-        epoch.report(num_examples=1, loss=loss.item())
+        epoch.report(num_examples=1)
         figures |= {"trainings": trainings, "peak": status_bytes(os.getpid(), "VmHWM")}
         figures["parentGrowth"] = status_bytes(os.getppid(), "VmHWM") - parent_at_start
         file.write_text(json.dumps(figures), encoding="utf-8")  # a job ends the script within this loop

@@ -16,3 +16,9 @@ def receive_blocks(link: Link, most: int) -> memoryview:
     """Do what `Link.payload` does. After a `DiskError`, a part of the payload is still unread."""
     on_disk = joined_on_disk(link.payload_blocks(), link.unread) if link.unread <= most else None
     return on_disk or link.payload(most)
+
+
+def skip_payload(link: Link) -> None:
+    """Drop the rest of a payload, without holding it."""
+    for _block in link.payload_blocks():
+        pass

@@ -13,7 +13,8 @@ from fedjob_client._remote.shared_memory import Room, disk_bytes, fetched, is_on
 from fedjob_protocol._numerics.array_types import AnyArray
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES
 
-PIECE_ELEMENTS: Final = 1 << 18
+PIECE_ELEMENTS: Final = 1 << 20
+"""With smaller pieces, glibc returns the memory of each to the system, which triples the time of a pass."""
 
 
 def pieces(array: AnyArray) -> Iterator[AnyArray]:
@@ -33,7 +34,7 @@ def zipped_pieces(*arrays: AnyArray) -> Iterator[tuple[AnyArray, ...]]:
 def every_nth(array: AnyArray, stride: int) -> AnyArray:
     """Return a sample of an array's elements."""
     values = array.reshape(-1)
-    return fetched(values)[::stride] if values.size <= PIECE_ELEMENTS else strided(values, stride)
+    return fetched(values)[::stride] if values.nbytes <= BLOCK_BYTES else strided(values, stride)
 
 
 def fetched_block(block: memoryview) -> memoryview:

@@ -20,7 +20,7 @@ from pydantic import ValidationError
 from fedjob_client._policy.outgoing import OTHER, Outgoing
 from fedjob_client._tasks.machine import pause_seconds
 from fedjob_client._tasks.metrics import MetricsRecorder
-from fedjob_client._tasks.transfer.body import Body, LazyBody, body_of
+from fedjob_client._tasks.transfer.body import Body, LazyBody
 from fedjob_client._tasks.transfer.connection import SHORTEST_TRY_SECONDS, SILENCE_SECONDS, Connection
 from fedjob_client._tasks.transfer.download import Download
 from fedjob_client._tasks.transfer.model_cache import ModelCache
@@ -174,8 +174,7 @@ class Transfer(Connection):
         """Send an update without copying it."""
         headers = self._upload_headers(target, update, routes.SAFETENSORS_MEDIA_TYPE)
         audited = {"examples": update.examples, **json.loads(headers[routes.TRAINING_HEADER])}
-        about = replace(about, told=audited)
-        await self._put(target.upload_url, headers, body_of(update), seconds=seconds, about=about)
+        await self._put(target.upload_url, headers, update, seconds=seconds, about=replace(about, told=audited))
         self._recorder.sent_bytes.inc(update.size)
 
     async def upload_sum(

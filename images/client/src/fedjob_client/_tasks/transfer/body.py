@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 from fedjob_client._remote.disk_space import DiskError
+from fedjob_client._remote.pieces import fetched_blocks
 from fedjob_client._remote.shared_memory import uses_disk
 from fedjob_client._training.encoding import EncodedUpdate, read_range
 from fedjob_protocol._numerics.tensors import BLOCK_BYTES
@@ -29,9 +30,9 @@ class LazyBody:
 Body: TypeAlias = EncodedUpdate | LazyBody
 
 
-def body_of(update: EncodedUpdate) -> Body:
-    """Return an update as it is sent. One on disk is read only then."""
-    if not uses_disk():
+def for_ranges(update: Body) -> Body:
+    """Return a body whose ranges are found quickly. A sharded model has too many blocks to search them for each."""
+    if isinstance(update, LazyBody) or not uses_disk():
         return update
     read_blocks = read_range(update)
 
@@ -59,10 +60,10 @@ def piece_of(body: Body, begin: int, end: int) -> Body:
 
 
 async def blocks_of(body: Body) -> AsyncIterator[bytes | memoryview]:
-    """Yield the bytes of a body in order, without blocking the event loop."""
+    """Yield the bytes of a body in order. A `LazyBody` is computed outside the event loop."""
     if isinstance(body, LazyBody):
         for begin in range(0, body.size, BLOCK_BYTES):
             yield await asyncio.to_thread(body.read, begin, min(begin + BLOCK_BYTES, body.size))
     else:
-        for block in body.blocks:
+        for block in fetched_blocks(body.blocks):
             yield block

@@ -20,7 +20,7 @@ from pydantic import ValidationError
 
 from fedjob_client._policy.certificate_dates import remedy_for_dates
 from fedjob_client._policy.outgoing import OTHER, Outgoing
-from fedjob_client._tasks.transfer.body import Body, piece_of
+from fedjob_client._tasks.transfer.body import Body, for_ranges, piece_of
 from fedjob_client._tasks.transfer.responses import TransferError, read_answer, read_bounded, refusal_of
 from fedjob_client._tasks.transfer.session import only_https, payload_of
 from fedjob_client._training.encoding import encoded_bytes
@@ -116,7 +116,7 @@ class Connection:
             line = about.with_body(body.size)
             await asyncio.to_thread(self._write_line, line, self.server_url, body.size, body.digest)
         upload = self._upload_of(url, body)
-        await upload.send(partial(self._put_range, url, headers, body), max(seconds, SHORTEST_TRY_SECONDS))
+        await upload.send(partial(self._put_range, url, headers, for_ranges(body)), max(seconds, SHORTEST_TRY_SECONDS))
         self._unfinished.clear()
 
     def _goes_in_ranges(self, body: Body) -> bool:
