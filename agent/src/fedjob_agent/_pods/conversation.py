@@ -28,6 +28,7 @@ from fedjob_client._pods.messages import (
     Step,
     parse_reply,
 )
+from fedjob_client._pods.payloads import receive_blocks, send_blocks
 from fedjob_client._pods.state import StoredState
 from fedjob_client._remote.interface import CANCEL_SECONDS, Watch
 from fedjob_client._training.model_files import LoadedModel
@@ -245,7 +246,7 @@ class Conversation:
         self._model = identity
 
     def _send_arrays(self, about: Model, arrays: Params, metadata: Mapping[str, str]) -> None:
-        self._link.send(about, tuple(encode_chunks(arrays, metadata)))
+        send_blocks(self._link, about, tuple(encode_chunks(arrays, metadata)))
 
     def _await_frame(self, watch: Watch) -> None:
         while True:
@@ -255,7 +256,7 @@ class Conversation:
                 return
 
     def _payload_of(self, outcome: Outcome, max_bytes: int) -> memoryview:
-        payload = self._link.payload(max_bytes)
+        payload = receive_blocks(self._link, max_bytes)
         self._state.remove(outcome.removed)
         return payload
 

@@ -20,6 +20,7 @@ from fedjob_client._lifecycle.loaded import Loaded
 from fedjob_client._pods.messages import Outcome
 from fedjob_client._pods.pod_job import NOWHERE
 from fedjob_client._policy.policy import SitePolicy
+from fedjob_client._remote import shared_memory
 from fedjob_client._tasks.answering_site import AnsweringSite
 from fedjob_client._tasks.metrics import MetricsRecorder
 from fedjob_client._tasks.training import budget_of
@@ -135,8 +136,11 @@ def _ask(pod: TrainingPod, job: Loaded, call: Call) -> tuple[Outcome, memoryview
 
 
 def take_facts(job: Loaded, pod: TrainingPod) -> None:
-    """Give a member's job the columns and the fingerprints of code that its pod has found."""
+    """Adopt the columns, the fingerprints of code and the sharding that a job's pod has found; raise `DiskError`."""
     facts = pod.facts
+    if facts.is_sharded:
+        shared_memory.create_on_disk(job.context.state_folder)
+    shared_memory.use_disk(is_sharded=facts.is_sharded)
     if job.context.column_order and facts.columns:
         job.context.column_order.found = facts.columns
     of_code = facts.provenance.model_dump(include={"trainer_fingerprint", "algorithm_fingerprint"})

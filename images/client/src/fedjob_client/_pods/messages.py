@@ -164,6 +164,8 @@ class PodFacts(Facts):
     needs_survey: bool = False
     """True if the trainer reads a table, images or texts, which the sites compare first."""
     backend: Literal["cpu", "gpu"] = "cpu"
+    is_sharded: bool = False
+    """True if the member has to keep model and update on its disk. Their limits stay the same."""
     columns: CsvColumns | None = None
     meaning: Meaning | None = None
     provenance: Provenance = Provenance()

@@ -24,6 +24,7 @@ from fedjob_client._pods.messages import Follow, Install, Load, Node, Outcome, P
 from fedjob_client._policy.job_code import installed, outline_of
 from fedjob_client._policy.policy import SitePolicy
 from fedjob_client._policy.stored_bundle import bundle_file
+from fedjob_client._remote.shared_memory import uses_disk
 from fedjob_client._tasks.answering_site import evaluate_for
 from fedjob_client._tasks.training import check_support
 from fedjob_client._tasks.work import state_step, update_for
@@ -199,6 +200,7 @@ def _facts_of(job: Loaded) -> PodFacts:
             "needs_survey": table_of(trainer) is not None,
             "examples": announced_examples(trainer),
             "backend": trainer_backend(trainer),
+            "is_sharded": uses_disk(),
             "columns": order.found if order else None,
             "meaning": job.meaning.announced(trainer),
             "provenance": job.provenance.told,

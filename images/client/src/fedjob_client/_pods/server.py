@@ -33,8 +33,10 @@ from fedjob_client._pods.messages import (
     Step,
     parse_request,
 )
+from fedjob_client._pods.payloads import receive_blocks, send_blocks, skip_payload
 from fedjob_client._pods.pod_job import Answered, MissingLibrariesError, PodJob
 from fedjob_client._pods.state import WorkingState, write_file
+from fedjob_client._remote.disk_space import DiskError
 from fedjob_client._scripts.trainer import TENSOR_FOLDER
 from fedjob_client._tasks.machine import TrainerFailed
 from fedjob_client._tasks.trainer_thread import Worker
@@ -74,6 +76,8 @@ class Server:
         self._state: WorkingState | None = None
         self._model: LoadedModel | None = None
         self._initial: Params | None = None
+        self._disk_error: DiskError | None = None
+        """Set if the last model has found no room. Its steps fail with that."""
         self._worker = _Worker()
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="worker")
         self._progress = TrainingProgress()
@@ -116,18 +120,28 @@ class Server:
             case Collect() if self._state:
                 link.send(Outcome(removed=self._state.send_changes(link)))
             case Model():
-                self._take_model(request)
+                self._disk_error = None
+                try:
+                    self._take_model(request)
+                except DiskError as error:
+                    self._disk_error = error
+                    skip_payload(link)
             case Step():
                 model = replace(self._model, initial=self._initial) if request.has_model and self._model else None
                 self._progress = TrainingProgress()
-                self._run(f"round {request.task.round}", partial(self._job.answer, request.task, model, self._progress))
+                self._run(f"round {request.task.round}", partial(self._answer, request, model))
             case Cancel() | Charged() | Collect():  # its step has ended meanwhile
                 pass
+
+    def _answer(self, step: Step, model: LoadedModel | None) -> Answered:
+        if self._disk_error is not None:
+            raise self._disk_error
+        return self._job.answer(step.task, model, self._progress)
 
     def _take_model(self, request: Model) -> None:
         link = self._link
         if request.is_initial:
-            self._initial, _ = decode(link.payload(link.unread))
+            self._initial, _ = decode(receive_blocks(link, link.unread))
             return
         if request.is_state:
             assert self._model is not None
@@ -135,7 +149,8 @@ class Server:
             self._model = replace(self._model, arrays=arrays)
             return
         self._model = None  # frees its memory first
-        model = decoded(link.payload(link.unread), request.digest, request.round, is_checkpoint=True, halves=True)
+        data = receive_blocks(link, link.unread)
+        model = decoded(data, request.digest, request.round, is_checkpoint=True, halves=True)
         self._model = replace(model, metadata=request.metadata, preparation=preparation_of(request.metadata))
 
     def _run(self, what: str, work: Callable[[], Answered]) -> None:
@@ -152,7 +167,7 @@ class Server:
             self._await_turn()
         removed = self._state.send_changes(self._link) if self._state else ()
         outcome = result.outcome.model_copy(update={"facts": self._job.facts(), "removed": removed})
-        self._link.send(outcome, result.blocks)
+        send_blocks(self._link, outcome, result.blocks)
         self._must_restart = outcome.restarts
 
     def _await_turn(self) -> None:
