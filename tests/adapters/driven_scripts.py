@@ -9,7 +9,7 @@ import pytest
 
 from fedjob_client._instrumentation.step_meter import StepMeter
 from fedjob_client._reproducibility import library_seeds
-from fedjob_client._scripts.messages import Initialize, Launch, StepRequest
+from fedjob_client._scripts.messages import Initialize, Launch, StepRequest, tensor_file
 from fedjob_client._scripts.step_pipe import open_step_pipe, read_steps
 from fedjob_client.script import _context, _session
 from fedjob_client.trainer import ClientContext
@@ -25,13 +25,13 @@ class Killed(BaseException):
 class OneClientJob:
     """A job whose global model is its one client's. It outlasts the runs of the script, as a job outlasts a kill."""
 
-    def __init__(self, *, share=1.0, origin=None, is_private=False, packs=True, **training):
+    def __init__(self, *, share=1.0, origin=None, is_private=False, packs=True, tensor_folder=None, **training):
         self._packs = packs
         self.share = share
         """The client's weight in the mean. Below 1, it has a partner that never moves."""
         self.training = training
         self.models = {0: origin} if origin else {}
-        self._facts = {"has_origin": bool(origin), "is_private": is_private}
+        self._facts = {"has_origin": bool(origin), "is_private": is_private, "tensor_folder": tensor_folder}
         self.kept = {0: {}}
         self.results = {}
         self.evaluations = {}
@@ -104,7 +104,10 @@ class OneClientJob:
             params, _ = decode_packed(encode(params))  # as a client downloads it
         reference, self._reference = self._reference, None
         kept = dict(self.kept[base])
-        return StepRequest(round=number, params=params, training=training, kept=kept, columns=(), reference=reference)
+        files = frozenset(map(tensor_file, kept.values()))
+        return StepRequest(
+            round=number, params=params, training=training, kept=kept, tensor_files=files, reference=reference
+        )
 
     def outcome(self):
         """Return all models, bit by bit, and the metrics of the trainings."""

@@ -2,6 +2,7 @@
 
 import runpy
 import shutil
+import sys
 
 import numpy as np
 import pytest
@@ -202,6 +203,37 @@ def test_a_loop_that_goes_back_to_its_own_shards_is_refused(start):
     client.base = {name: array + 0.5 for name, array in client.base.items()}
     with pytest.raises(TrainerError, match="has the values of an earlier round"):
         client.train(2)
+
+
+CAPPED = """\
+import resource, runpy, sys, psutil, torch
+from torch.distributed.fsdp import fully_shard
+
+torch.optim.AdamW([torch.zeros(1)])  # its imports do not count
+limit = psutil.Process().memory_info().data + int(sys.argv.pop(1))
+resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+runpy.run_path("train.py", run_name="__main__")
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, the limit on data does not count mappings")
+def test_a_model_that_no_rank_has_room_for_completes_three_rounds(tmp_path):
+    width, layers, cap = 512, 24, 800_000_000
+    assert 3 * 4 * 12 * width**2 * layers > cap  # the weights and AdamW's two moments
+    shutil.copy(EXAMPLE / "train.py", tmp_path)
+    (tmp_path / "capped.py").write_text(CAPPED, encoding="utf-8")
+    job = yaml.safe_load((EXAMPLE / "job.yaml").read_bytes())
+    arguments = [str(cap), f"--width={width}", f"--layers={layers}", "--steps=1"]
+
+    def run(ranks):
+        group = {"name": "lab", "replicas": 1, "trainer": "capped.py", "args": arguments, "torchrunProcesses": ranks}
+        job["spec"] |= {"clientGroups": [group], "roundPolicy": {"maxAttempts": 1, "onQuorumLoss": "Fail"}}
+        return fedjob("run", write_manifest(tmp_path, job), "--dir", f"run{ranks}", cwd=tmp_path, timeout=400)
+
+    assert "allocate memory" in run(1).stdout
+    done = run(4)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert Folder(tmp_path / "run4").committed() == 3
 
 
 def plain_fedavg(first, *, clients, rounds, steps):
