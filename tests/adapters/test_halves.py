@@ -10,6 +10,7 @@ from fedjob_client.torch._tensors import HALF_TYPES, _borrowed
 from fedjob_protocol._numerics.halves import halve
 from tests.support.runs import fedjob
 from tests.support.script_clients import edited, script_job
+from tests.support.sharded import AS_SHARDED
 
 MODEL = """\
 import os
@@ -91,6 +92,22 @@ def test_digests_and_metrics_are_those_of_float32(tmp_path, text, group, spec, h
     assert bool(halved[-1]["metrics"]) is ("evaluation" in spec)
     sizes = [[record["contributors"][0]["bytes"] for record in records] for records in (halved, wide)]
     assert sum(small < 0.51 * large for small, large in zip(*sizes, strict=True)) == halved_rounds
+
+
+@slow
+@pytest.mark.parametrize(
+    ("group", "spec"),
+    [
+        ({"replicas": 3}, MASKED),
+        ({}, {"training": {"updateType": "Int8"}}),
+        ({}, {"training": {"updateType": "Float16"}}),
+    ],
+    ids=["masked", "Int8", "Float16"],
+)
+def test_digests_are_the_same_with_the_model_on_disk(tmp_path, group, spec):
+    texts = {"memory": SCRIPT, "disk": AS_SHARDED + SCRIPT}
+    in_memory, on_disk = (records_of(tmp_path / name, texts[name], "halves", group, **spec) for name in texts)
+    assert results(on_disk) == results(in_memory)
 
 
 @pytest.mark.parametrize("dtype", HALF_TYPES)

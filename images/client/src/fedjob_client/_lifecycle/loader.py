@@ -40,6 +40,7 @@ from fedjob_client._lifecycle.workload import built_in_factory, data_part
 from fedjob_client._policy.examples import ExampleOffer
 from fedjob_client._policy.job_policy import mandate_of
 from fedjob_client._policy.mandate import ALONE, state_name
+from fedjob_client._remote.shared_memory import use_disk
 from fedjob_client._scripts.trainer import ScriptTrainer, check_script_job, script_file
 from fedjob_client._training.algorithm import import_algorithm
 from fedjob_client._training.model_files import LoadedModel, read_model_file
@@ -103,6 +104,7 @@ class TrainerLoader:
         self._data_reads: set[str] = set()
         """The fields of the data's settings that the user's trainers have read."""
         self._factory = self._import_code(config)
+        use_disk(is_sharded=False)  # an earlier job of this process may have been
         self._has_script = config.trainer is not None and is_script(config.trainer)
         self._model = None if self._has_script else _model_of(config)
         trains_alone = config.baseline and config.traits.trains
