@@ -30,7 +30,7 @@ def test_a_client_of_two_pods_keeps_its_digest_when_either_is_lost(tmp_path):
     holds = {number: tmp_path / f"hold-{number}" for number in (2, 3)}
     for hold in holds.values():
         hold.touch()
-    container = {"env": [{"name": "HOLDS", "value": str(tmp_path)}]}
+    container = {"env": [{"name": "HOLDS", "value": f"/.{tmp_path}"}]}  # a path in /tmp would become the pod's own
     pods = {"maxGpus": 2, "maxNodes": 2, "template": {"spec": {"containers": [container]}}}
     document = training("sharded", secure=False, data={"name": "patients"}, **SPEC)
     document["spec"]["clientGroups"][0] |= GROUP | FAKE_GPU
@@ -44,6 +44,7 @@ def test_a_client_of_two_pods_keeps_its_digest_when_either_is_lost(tmp_path):
 
         def await_hold(number):
             def are_held():
+                assert run.is_alive, run.output
                 last_pods = cluster.trainers()[-2:]
                 return sum(f"held in round {number}" in pod.log("trainer") for pod in last_pods) == 2
 
