@@ -205,6 +205,8 @@ def test_a_loop_that_goes_back_to_its_own_shards_is_refused(start):
         client.train(2)
 
 
+RETURN_MEMORY = {"MALLOC_MMAP_THRESHOLD_": "1000000"}
+"""Otherwise the gaps that FSDP's buffers leave in glibc's heap count against the cap."""
 CAPPED = """\
 import resource, runpy, sys, psutil, torch
 from torch.distributed.fsdp import fully_shard
@@ -228,7 +230,9 @@ def test_a_model_that_no_rank_has_room_for_completes_three_rounds(tmp_path):
     def run(ranks):
         group = {"name": "lab", "replicas": 1, "trainer": "capped.py", "args": arguments, "torchrunProcesses": ranks}
         job["spec"] |= {"clientGroups": [group], "roundPolicy": {"maxAttempts": 1, "onQuorumLoss": "Fail"}}
-        return fedjob("run", write_manifest(tmp_path, job), "--dir", f"run{ranks}", cwd=tmp_path, timeout=400)
+        return fedjob(
+            "run", write_manifest(tmp_path, job), "--dir", f"run{ranks}", cwd=tmp_path, timeout=400, **RETURN_MEMORY
+        )
 
     assert "allocate memory" in run(1).stdout
     done = run(4)
