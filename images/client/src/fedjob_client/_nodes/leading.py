@@ -126,8 +126,10 @@ class _Nodes:
             link.shut_down()
 
     def close(self) -> None:
-        for part in (*self._torchruns.values(), *self._followers.values()):
-            part.close()
+        for torchrun in self._torchruns.values():
+            torchrun.close()
+        for link in self._followers.values():
+            link.close()
 
     def _listen(self) -> socket.socket:
         if self._is_local:
