@@ -62,8 +62,6 @@ spec:
   {{- end }}
   selector:
     matchLabels: {app.kubernetes.io/managed-by: fedjob-operator}
-    matchExpressions:
-    - {key: fedjob.dev/first-pod, operator: DoesNotExist}  # a client's further nodes have no metrics
   podMetricsEndpoints:
   - port: metrics
     scheme: https

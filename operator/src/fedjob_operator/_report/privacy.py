@@ -11,7 +11,7 @@ from typing import Any, Final
 from pydantic.alias_generators import to_camel
 from typing_extensions import override
 
-from fedjob_operator._api.resolve import client_privacy
+from fedjob_operator._api.resolve import client_privacy, nodes_of
 from fedjob_operator._api.v1alpha1 import FederatedJob
 from fedjob_protocol._privacy import settings
 
@@ -121,6 +121,8 @@ def privacy_line(job: FederatedJob) -> str:
     if client_privacy(job.spec) and not privacy.tls:
         has_certificate = CERTIFICATE_ANNOTATION in job.metadata.annotations
         clauses.append("TLS to members" if has_certificate else "loopback in place of TLS")
+    if privacy.tls and any(nodes_of(group) > 1 for group in job.spec.client_groups):
+        clauses.append("no TLS between the ranks of a client")
     return "; ".join(filter(None, clauses))
 
 

@@ -98,6 +98,11 @@ def test_a_plain_job_claims_nothing(plain):
     assert not {"privacy:", "epsilon", "seal"} & set((shown(plain, "describe") + shown(plain, "rounds")).split())
 
 
+def test_the_line_does_not_claim_tls_for_ranks_on_several_nodes():
+    job = a_job().clients(3, trainer="train.py", nodes=2).having(privacy={"secureAggregation": {}})
+    assert privacy_line(job.build()).endswith("TLS between pods; no TLS between the ranks of a client")
+
+
 def test_a_status_without_the_figure_does_not_read_as_zero():
     job = a_job().having(privacy={"differential": NOISE})
     assert privacy_line(job.build()) == "epsilon 0.000 of 4 at delta 1e-05 for each record; TLS between pods"
