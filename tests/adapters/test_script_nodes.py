@@ -198,7 +198,7 @@ class Pods:
         with socket.create_server(("127.0.0.1", 0)) as probes:
             variables |= {"FEDJOB_NODE_RANK": "1", "FEDJOB_CONFIG": config, LISTENING_VARIABLE: str(probes.fileno())}
             process = subprocess.Popen(
-                [sys.executable, "-P", "-m", "fedjob_client", "--host", "127.0.0.1"],
+                [sys.executable, "-P", "-m", "fedjob_client", "--host", "0.0.0.0"],  # as in the image
                 cwd=self.home,
                 env=environment(**self._variables, **variables),
                 pass_fds=[probes.fileno()],

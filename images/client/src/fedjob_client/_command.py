@@ -34,6 +34,7 @@ from fedjob_protocol._http.server import open_ports
 from fedjob_protocol._messages.registration import REGISTRATION_TOKEN_VARIABLE
 from fedjob_protocol._privacy.credentials import SHOWN_VARIABLE, TOKEN_VARIABLE
 from fedjob_protocol._registry.agent import AGENT_COMMANDS, NO_AGENT, has_agent
+from fedjob_protocol._runtime.environment import NODE_RANK_VARIABLE
 from fedjob_protocol._runtime.options import Port, program
 from fedjob_protocol._runtime.process import EXIT_FATAL, EXIT_USAGE, exit_now, leave_termination, log_to_stderr
 from fedjob_protocol._runtime.user import keep_files_private
@@ -106,7 +107,8 @@ def prepare(settings: Settings) -> None:
 
 def listen(settings: Settings, recorder: MetricsRecorder) -> socket.socket:
     """Open the client's ports. Requests wait there until it serves."""
-    is_open = settings.token is None and settings.registration_token is None
+    has_only_probes = settings.config is not None and os.environ.get(NODE_RANK_VARIABLE, "0") not in ("", "0")
+    is_open = settings.token is None and settings.registration_token is None and not has_only_probes
     risk = f"anyone may use it without {REGISTRATION_TOKEN_VARIABLE}" if is_open else None
     return open_ports("fedjob-client", settings, recorder.registry, risk, settings.serving_context())
 
