@@ -19,7 +19,7 @@ from fedjob_protocol._numerics.halves import widened
 from fedjob_protocol._numerics.state_dict import as_floats
 from fedjob_protocol._numerics.tensors import LENGTH_BYTES, METADATA_KEY, Block, DType, header_end
 
-TYPES: Final = {
+TYPES: Final[Mapping[str, Any]] = {
     "BF16": DType.BF16.numpy,
     "BOOL": "?",
     "C64": "<c8",
