@@ -547,6 +547,12 @@ spec:
                       minLength: 1
                       pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                       type: string
+                    nodes:
+                      description: Pods of each client, with `gpus` each, across which
+                        torchrun runs the script in `trainer`. Default 1.
+                      maximum: 64
+                      minimum: 1
+                      type: integer
                     replicas:
                       description: Number of clients. Required unless `external` is
                         set.
@@ -599,8 +605,8 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     torchrunProcesses:
                       description: 'Run the script in `trainer` under torchrun, with
-                        this many processes for each client. Default: plain Python
-                        runs the script.'
+                        this many processes in each pod. Default: plain Python runs
+                        the script; with several nodes, one process for each GPU.'
                       maximum: 64
                       minimum: 1
                       type: integer
@@ -714,6 +720,12 @@ spec:
                       or remove it
                     reason: FieldValueForbidden
                     rule: '!has(self.torchrunProcesses) || (has(self.trainer) && !self.trainer.contains('':''))'
+                  - fieldPath: .nodes
+                    message: is only for a script; set trainer to one, such as train.py,
+                      or remove it
+                    reason: FieldValueForbidden
+                    rule: '!has(self.nodes) || self.nodes == 1 || (has(self.trainer)
+                      && !self.trainer.contains('':''))'
                   - fieldPath: .clientsPerPod
                     message: must be 1, since each client runs the script in a process
                       of its own; remove it
@@ -1189,7 +1201,8 @@ spec:
                       result is the mean weighted by examples), or both: then the
                       clients'' metrics have names like `clients/accuracy`. An empty
                       list disables evaluation. Default Evaluator; if only the clients
-                      have tables, they evaluate instead.'
+                      have tables, or the first group has several nodes, they evaluate
+                      instead.'
                     items:
                       description: Programs that evaluate committed models.
                       enum:
@@ -2242,6 +2255,13 @@ spec:
                 != ''PerRound'' && !self.clientGroups.exists(g, (has(g.trainer) &&
                 !g.trainer.contains('':'')))'
             - fieldPath: .evaluation.modes
+              message: has Evaluator, which is one pod, but would run the first group's
+                script of several nodes; set it to [Clients]
+              reason: FieldValueInvalid
+              rule: self.clientGroups.size() == 0 || self.clientGroups[0].?nodes.orValue(1)
+                == 1 || self.evaluation.modes.size() < 2 && !(has(self.evaluation.data)
+                && 'Evaluator' in self.evaluation.modes)
+            - fieldPath: .evaluation.modes
               message: the evaluator lacks the personal layers of model.exclude; set
                 it to [Clients]
               optionalOldSelf: true
@@ -2590,12 +2610,13 @@ spec:
               reason: FieldValueForbidden
               rule: '![self].all(s, s.clientGroups.exists(f, has(f.external) && has(f.external.federation))
                 && (s.clientGroups.size() == 1 && ''Evaluator'' in s.evaluation.modes
-                && !has(s.evaluation.data) && !has(s.evaluation.template) && has(s.clientGroups[0].args)
-                && s.clientGroups[0].args.exists(a, a.contains(''/fedjob-data''))))
-                || oldSelf.hasValue() && [oldSelf.value()].all(s, s.clientGroups.exists(f,
-                has(f.external) && has(f.external.federation)) && (s.clientGroups.size()
-                == 1 && ''Evaluator'' in s.evaluation.modes && !has(s.evaluation.data)
-                && !has(s.evaluation.template) && has(s.clientGroups[0].args) && s.clientGroups[0].args.exists(a,
+                && !has(s.evaluation.data) && !has(s.evaluation.template) && s.clientGroups[0].?nodes.orValue(1)
+                == 1 && has(s.clientGroups[0].args) && s.clientGroups[0].args.exists(a,
+                a.contains(''/fedjob-data'')))) || oldSelf.hasValue() && [oldSelf.value()].all(s,
+                s.clientGroups.exists(f, has(f.external) && has(f.external.federation))
+                && (s.clientGroups.size() == 1 && ''Evaluator'' in s.evaluation.modes
+                && !has(s.evaluation.data) && !has(s.evaluation.template) && s.clientGroups[0].?nodes.orValue(1)
+                == 1 && has(s.clientGroups[0].args) && s.clientGroups[0].args.exists(a,
                 a.contains(''/fedjob-data''))))'
             - fieldPath: .model.initFrom
               message: the sites of a federation approve the digest of the initial
@@ -2673,13 +2694,14 @@ spec:
                 !s.strategy.name.contains('':'') && !s.clientGroups.exists(g, has(g.trainer)
                 && (s.code.groups.size() > 0 ? g.name in s.code.groups : (!has(g.external)
                 || has(s.code.git) || g.name == s.clientGroups[0].name && (''Evaluator''
-                in s.evaluation.modes || s.serve.replicas > 0)))))) || oldSelf.hasValue()
-                && [oldSelf.value()].all(s, s.clientGroups.exists(f, has(f.external)
-                && has(f.external.federation)) && (has(s.code) && (has(s.code.git)
-                || has(s.code.requirements)) && !s.strategy.name.contains('':'') &&
-                !s.clientGroups.exists(g, has(g.trainer) && (s.code.groups.size()
-                > 0 ? g.name in s.code.groups : (!has(g.external) || has(s.code.git)
-                || g.name == s.clientGroups[0].name && (''Evaluator'' in s.evaluation.modes
+                in s.evaluation.modes && s.clientGroups[0].?nodes.orValue(1) == 1
+                || s.serve.replicas > 0)))))) || oldSelf.hasValue() && [oldSelf.value()].all(s,
+                s.clientGroups.exists(f, has(f.external) && has(f.external.federation))
+                && (has(s.code) && (has(s.code.git) || has(s.code.requirements)) &&
+                !s.strategy.name.contains('':'') && !s.clientGroups.exists(g, has(g.trainer)
+                && (s.code.groups.size() > 0 ? g.name in s.code.groups : (!has(g.external)
+                || has(s.code.git) || g.name == s.clientGroups[0].name && (''Evaluator''
+                in s.evaluation.modes && s.clientGroups[0].?nodes.orValue(1) == 1
                 || s.serve.replicas > 0))))))'
             - fieldPath: .model.exclude
               message: sites refuse personal layers under secure aggregation, since
@@ -3530,6 +3552,9 @@ spec:
                       maximum: 9999
                       minimum: 0
                       type: integer
+                    isDisruption:
+                      description: True if the cluster has ended the pod.
+                      type: boolean
                     log:
                       description: End of the failed container's log; only for the
                         three latest failed pods.
@@ -3539,6 +3564,11 @@ spec:
                       description: Human-readable explanation.
                       maxLength: 1024
                       type: string
+                    node:
+                      description: Number of the client's further node that failed.
+                      maximum: 63
+                      minimum: 1
+                      type: integer
                     ordinal:
                       description: Last number of the pod's name.
                       maximum: 1000000
@@ -4021,6 +4051,48 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+              halfPlaced:
+                description: Packed.
+                items:
+                  properties:
+                    count:
+                      description: Packed.
+                      maximum: 9007199254740991
+                      minimum: 0
+                      type: integer
+                    index:
+                      description: Packed.
+                      maximum: 9999
+                      minimum: 0
+                      type: integer
+                    message:
+                      description: Packed.
+                      maxLength: 1024
+                      type: string
+                    reason:
+                      description: Packed.
+                      maxLength: 1024
+                      type: string
+                    retryAt:
+                      description: Packed.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    uid:
+                      description: Packed.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - index
+                  - uid
+                  - count
+                  - retryAt
+                  - reason
+                  - message
+                  type: object
+                maxItems: 10000
+                type: array
+                x-kubernetes-list-type: atomic
               images:
                 description: Packed.
                 properties:
@@ -5412,131 +5484,43 @@ spec:
         - fieldPath: .spec.clientGroups
           message: cannot be changed once round 1 is committed, or privacy depends
             on it; create a new job
-          messageExpression: '!((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g,
-            g.name) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.name)) && self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name) ? 0 : 1).isSorted()) ? ''groups can only be added at
-            the end; to leave one out, set its replicas to 0'' : !(self.spec.clientGroups.map(g,
-            g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?clientsPerPod)) ? ''clientsPerPod of a group cannot
-            be changed once round 1 is committed, or privacy depends on it; create
-            a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?image) == oldSelf.spec.clientGroups.map(g, g.?image) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image)) ? ''image
-            of a group cannot be changed unless the job is suspended, is finished,
-            or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || self.spec.clientGroups.map(g, g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            g.?trainer) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?trainer)) ? ''trainer of a group cannot be changed
-            once round 1 is committed, or privacy depends on it; create a new job''
-            : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0) <
-            1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) ||
-            self.spec.clientGroups.map(g, g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            g.?torchrunProcesses) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses))
-            ? ''torchrunProcesses of a group cannot be changed once round 1 is committed,
-            or privacy depends on it; create a new job'' : !(!has(self.status) ||
-            (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g,
-            g.?stateless) == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?stateless)) ? ''stateless
-            of a group cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device)) ? ''device
-            of a group cannot be changed unless the job is suspended, is finished,
-            or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus)) ? ''gpus of
-            a group cannot be changed unless the job is suspended, is finished, or
-            has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?resources) == oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?resources)) ? ''resources
-            of a group cannot be changed unless the job is suspended, is finished,
-            or has not committed round 1'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || self.spec.clientGroups.map(g, g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            g.?backoffLimit) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)) ? ''backoffLimit
-            of a group cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job'' : !(self.spec.clientGroups.map(g, g.?data) ==
-            oldSelf.spec.clientGroups.map(g, g.?data) || self.spec.clientGroups.map(g,
+          messageExpression: '[(false) ? '''' : !((self.spec.clientGroups.map(g, g.name)
+            == oldSelf.spec.clientGroups.map(g, g.name) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.name)) && self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name) ? 0 : 1).isSorted()) ?
+            ''groups can only be added at the end; to leave one out, set its replicas
+            to 0'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?clientsPerPod)) ?
+            ''clientsPerPod of a group cannot be changed once round 1 is committed,
+            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?data)) ? ''data of
             a group cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job'' : !(self.spec.clientGroups.map(g, g.?volumeClaimTemplates)
-            == oldSelf.spec.clientGroups.map(g, g.?volumeClaimTemplates) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?volumeClaimTemplates)) ? ''volumeClaimTemplates of a group
-            cannot be changed once round 1 is committed, or privacy depends on it;
-            create a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?template)) ? ''template
-            of a group cannot be changed unless the job is suspended, is finished,
-            or has not committed round 1'' : !(self.spec.clientGroups.map(g, g.?external.?minClients)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?minClients) || self.spec.clientGroups.map(g,
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates))
+            ? ''volumeClaimTemplates of a group cannot be changed once round 1 is
+            committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?minClients)
             == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?external.?minClients)) ? ''external.minClients of a group
             cannot be changed once round 1 is committed, or privacy depends on it;
-            create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?tokenSecretRef)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?tokenSecretRef) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?external.?tokenSecretRef)) ? ''external.tokenSecretRef
-            of a group cannot be changed once round 1 is committed, or privacy depends
-            on it; create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?federation)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?federation) || self.spec.clientGroups.map(g,
+            create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?external.?tokenSecretRef))
+            ? ''external.tokenSecretRef of a group cannot be changed once round 1
+            is committed, or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?federation)
             == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?external.?federation)) ? ''external.federation of a group
             cannot be changed once round 1 is committed, or privacy depends on it;
-            create a new job'' : !(self.spec.clientGroups.map(g, g.?external.?project)
-            == oldSelf.spec.clientGroups.map(g, g.?external.?project) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?external.?project)
-            == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?external.?project)) ? ''external.project of a group cannot
-            be changed once round 1 is committed, or privacy depends on it; create
-            a new job'' : !(!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || self.spec.clientGroups.map(g, g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
-            g.?training.?batchSize) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?training.?batchSize))
-            ? ''training.batchSize of a group cannot be changed once round 1 is committed,
+            create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?external.?project) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?external.?project))
+            ? ''external.project of a group cannot be changed once round 1 is committed,
             or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
-            g.?external.?federation.hasValue() ? g.external.members.join('','') :
-            '''') == oldSelf.spec.clientGroups.map(g, g.?external.?federation.hasValue()
-            ? g.external.members.join('','') : '''') || self.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?federation.hasValue()
             ? g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?federation.hasValue()
@@ -5549,8 +5533,63 @@ spec:
             e.group == g.name) ? self.status.layout.all(e, e.group != g.name || (g.?replicas.orValue(0)
             <= e.count && g.?maxReplicas.orValue(0) <= e.count)) : g.?data.?name.hasValue())))
             ? ''further clients would repartition the data; add a group whose data
-            have their own name'' : ''cannot be changed once round 1 is committed,
-            or privacy depends on it; create a new job'''
+            have their own name'' : '''', (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
+            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue()) ? '''' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image)) ? ''image
+            of a group cannot be changed unless the job is suspended, is finished,
+            or has not committed round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?device)) ? ''device of a group cannot be changed
+            unless the job is suspended, is finished, or has not committed round 1''
+            : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?gpus)) ? ''gpus of a group cannot be changed unless
+            the job is suspended, is finished, or has not committed round 1'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?resources)) ? ''resources
+            of a group cannot be changed unless the job is suspended, is finished,
+            or has not committed round 1'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?template)) ? ''template of a group cannot be changed
+            unless the job is suspended, is finished, or has not committed round 1''
+            : '''', (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
+            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)))
+            ? '''' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?trainer)) ? ''trainer of a group cannot be changed
+            once round 1 is committed, or privacy depends on it; create a new job''
+            : !(self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses))
+            ? ''torchrunProcesses of a group cannot be changed once round 1 is committed,
+            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes)) ? ''nodes
+            of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?stateless)) ? ''stateless
+            of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?backoffLimit) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?backoffLimit)) ? ''backoffLimit
+            of a group cannot be changed once round 1 is committed, or privacy depends
+            on it; create a new job'' : !(self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?training.?batchSize))
+            ? ''training.batchSize of a group cannot be changed once round 1 is committed,
+            or privacy depends on it; create a new job'' : !(self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) >
+            1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) >
+            1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1)) ? ''gpus of
+            a group cannot be changed, since it sets the number of ranks, and each
+            has stored its own shard'' : '''', ''cannot be changed once round 1 is
+            committed, or privacy depends on it; create a new job''].filter(m, m !=
+            '''')[0]'
           reason: FieldValueForbidden
           rule: '((!has(self.status) || (self.status.?rounds.?committed.orValue(0)
             < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable)))
@@ -5558,7 +5597,7 @@ spec:
             == ''Record'' && self.?status.?currentRound.?number.orValue(self.?status.?failedRound.?number.orValue(0))
             > 0))) || (self.?status.?reason.orValue('''') == ''InvalidSpec'' && !has(self.status.completionTime))
             || !has(oldSelf.status) || self.status != oldSelf.status || !has(self.status.layout)
-            || (((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g,
+            || ((false || ((self.spec.clientGroups.map(g, g.name) == oldSelf.spec.clientGroups.map(g,
             g.name) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
             e.group == g.name), g.name) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
             e.group == g.name), g.name)) && self.spec.clientGroups.map(g, self.status.layout.exists(e,
@@ -5566,54 +5605,7 @@ spec:
             g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, g.?clientsPerPod)
             || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?clientsPerPod) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?clientsPerPod)) && (!has(self.status) || (self.status.?rounds.?committed.orValue(0)
-            < 1 && !has(self.status.volume) && !has(self.status.isUncorrectable))
-            || oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?image) == oldSelf.spec.clientGroups.map(g, g.?image) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?image)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g,
-            g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?trainer)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g,
-            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses))
-            && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) <
-            1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) ||
-            self.spec.clientGroups.map(g, g.?stateless) == oldSelf.spec.clientGroups.map(g,
-            g.?stateless) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?stateless)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?device)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?gpus)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || oldSelf.spec.suspend || self.?status.?phase.orValue('''')
-            == ''Suspended'' || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?resources) == oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?resources)) && (!has(self.status)
-            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
-            && !has(self.status.isUncorrectable)) || self.spec.clientGroups.map(g,
-            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?backoffLimit)) && (self.spec.clientGroups.map(g,
+            e.group == g.name), g.?clientsPerPod)) && (self.spec.clientGroups.map(g,
             g.?data) == oldSelf.spec.clientGroups.map(g, g.?data) || self.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?data) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?data)) && (self.spec.clientGroups.map(g,
@@ -5621,16 +5613,9 @@ spec:
             || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
             == g.name), g.?volumeClaimTemplates) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?volumeClaimTemplates))
-            && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) <
-            1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) ||
-            oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
-            || self.?status.?completionTime.hasValue() || self.spec.clientGroups.map(g,
-            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template) || self.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?template)) && (self.spec.clientGroups.map(g,
-            g.?external.?minClients) == oldSelf.spec.clientGroups.map(g, g.?external.?minClients)
-            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
-            == g.name), g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
+            && (self.spec.clientGroups.map(g, g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
+            g.?external.?minClients) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?external.?minClients) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?minClients))
             && (self.spec.clientGroups.map(g, g.?external.?tokenSecretRef) == oldSelf.spec.clientGroups.map(g,
             g.?external.?tokenSecretRef) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
@@ -5644,12 +5629,6 @@ spec:
             g.?external.?project) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
             e.group == g.name), g.?external.?project) == oldSelf.spec.clientGroups.map(g,
             self.status.layout.exists(e, e.group == g.name), g.?external.?project))
-            && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) <
-            1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) ||
-            self.spec.clientGroups.map(g, g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
-            g.?training.?batchSize) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
-            e.group == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
-            self.status.layout.exists(e, e.group == g.name), g.?training.?batchSize))
             && (self.spec.clientGroups.map(g, g.?external.?federation.hasValue() ?
             g.external.members.join('','') : '''') == oldSelf.spec.clientGroups.map(g,
             g.?external.?federation.hasValue() ? g.external.members.join('','') :
@@ -5662,7 +5641,57 @@ spec:
             || self.spec.clientGroups.all(g, !(g.?data.?partition.hasValue() || (!g.?data.?name.hasValue()
             && self.spec.?data.?partition.hasValue())) || (self.status.layout.exists(e,
             e.group == g.name) ? self.status.layout.all(e, e.group != g.name || (g.?replicas.orValue(0)
-            <= e.count && g.?maxReplicas.orValue(0) <= e.count)) : g.?data.?name.hasValue()))))'
+            <= e.count && g.?maxReplicas.orValue(0) <= e.count)) : g.?data.?name.hasValue()))))
+            && (!has(self.status) || (self.status.?rounds.?committed.orValue(0) <
+            1 && !has(self.status.volume) && !has(self.status.isUncorrectable)) ||
+            oldSelf.spec.suspend || self.?status.?phase.orValue('''') == ''Suspended''
+            || self.?status.?completionTime.hasValue() || (self.spec.clientGroups.map(g,
+            g.?image) == oldSelf.spec.clientGroups.map(g, g.?image) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?image)) && (self.spec.clientGroups.map(g,
+            g.?device) == oldSelf.spec.clientGroups.map(g, g.?device) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?device) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?device)) && (self.spec.clientGroups.map(g,
+            g.?gpus) == oldSelf.spec.clientGroups.map(g, g.?gpus) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?gpus) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?gpus)) && (self.spec.clientGroups.map(g,
+            g.?resources) == oldSelf.spec.clientGroups.map(g, g.?resources) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?resources) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?resources)) && (self.spec.clientGroups.map(g,
+            g.?template) == oldSelf.spec.clientGroups.map(g, g.?template) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?template) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?template))) && (!has(self.status)
+            || (self.status.?rounds.?committed.orValue(0) < 1 && !has(self.status.volume)
+            && !has(self.status.isUncorrectable)) || (self.spec.clientGroups.map(g,
+            g.?trainer) == oldSelf.spec.clientGroups.map(g, g.?trainer) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?trainer) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?trainer)) && (self.spec.clientGroups.map(g,
+            g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g, g.?torchrunProcesses)
+            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?torchrunProcesses) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?torchrunProcesses))
+            && (self.spec.clientGroups.map(g, g.?nodes) == oldSelf.spec.clientGroups.map(g,
+            g.?nodes) || self.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?nodes) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?nodes)) && (self.spec.clientGroups.map(g, g.?stateless)
+            == oldSelf.spec.clientGroups.map(g, g.?stateless) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?stateless) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?stateless)) && (self.spec.clientGroups.map(g,
+            g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, g.?backoffLimit)
+            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?backoffLimit) == oldSelf.spec.clientGroups.map(g, self.status.layout.exists(e,
+            e.group == g.name), g.?backoffLimit)) && (self.spec.clientGroups.map(g,
+            g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g, g.?training.?batchSize)
+            || self.spec.clientGroups.map(g, self.status.layout.exists(e, e.group
+            == g.name), g.?training.?batchSize) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?training.?batchSize))
+            && (self.spec.clientGroups.map(g, g.?nodes.orValue(1) > 1 && !has(g.torchrunProcesses)
+            && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g, g.?nodes.orValue(1)
+            > 1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1) || self.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) >
+            1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1) == oldSelf.spec.clientGroups.map(g,
+            self.status.layout.exists(e, e.group == g.name), g.?nodes.orValue(1) >
+            1 && !has(g.torchrunProcesses) && g.gpus > 1 ? g.gpus : 1))))'
         - fieldPath: .spec.code.git
           message: cannot be changed once round 1 is committed, or privacy depends
             on it; create a new job (the code of a failed job can be corrected)
