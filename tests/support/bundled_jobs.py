@@ -71,7 +71,7 @@ class BundledJob:
 
     def install(self) -> dict[str, str]:
         """Install the bundle, and return the variables of the pod."""
-        return install_bundle(self.bundle, self.built.digest, self.folder / "pod", compiles=False)
+        return install_bundle(self.bundle, self.built.digest, self.folder / "pod")
 
     def printed_by(self, code: str) -> list[str]:
         """Return the words that some code prints in a script's process."""

@@ -82,8 +82,7 @@ def _with_steps(
         steps, volumes = making_steps(job, task, settings)
     (program,) = spec["containers"]
     if task.target:
-        program = merged(
-            program, {"env": env_entries(installed_variables(task.target)), "volumeMounts": [mount(PACKAGES)]}
-        )
+        packages = mount(PACKAGES, writes=True)  # Python adds the bytecode of the modules that it imports
+        program = merged(program, {"env": env_entries(installed_variables(task.target)), "volumeMounts": [packages]})
     volumes = [*spec["volumes"], *volumes, empty_volume(PACKAGES)]
     return {**spec, "initContainers": steps, "containers": [program], "volumes": volumes}

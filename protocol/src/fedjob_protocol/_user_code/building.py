@@ -203,7 +203,7 @@ class _Trial:
         except OSError as error:
             raise CodeError(Reason.CANNOT_INSTALL_PACKAGES, f"cannot write the job's bundle: {error}") from None
         digest = bundle_digest(self.target)
-        variables = install_bundle(self.target, digest, self.scratch / "trial", compiles=False)
+        variables = install_bundle(self.target, digest, self.scratch / "trial")
         return digest, self._check_imports(Path(variables[FETCHED_VARIABLE]))
 
     def _check_imports(self, code: Path) -> list[str]:

@@ -20,7 +20,7 @@ def enter_code_folder(environment: Mapping[str, str]) -> str:
         with ExitStack() as on_failure:
             folder = tempfile.mkdtemp(prefix="code-", dir=home if os.access(home, os.W_OK) else None)
             on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
-            shutil.copytree(environment[FETCHED_VARIABLE], folder, dirs_exist_ok=True)  # that volume is read-only
+            shutil.copytree(environment[FETCHED_VARIABLE], folder, dirs_exist_ok=True)  # a restart needs it unchanged
             on_failure.pop_all()
     except OSError as error:
         raise ValueError(f"cannot make a working folder with the code: {error}") from None

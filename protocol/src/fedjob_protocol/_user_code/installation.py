@@ -1,9 +1,7 @@
 """Install a bundle in a pod, without a network, and without running any of its code."""
 
-import os
 import platform
 import shutil
-import subprocess
 import sys
 import warnings
 import zipfile
@@ -42,7 +40,6 @@ from fedjob_protocol._user_code.settings import FETCHED_VARIABLE
 __all__ = ["Contents", "bundle_contents", "bundle_variables", "install_bundle", "unfit_wheels"]
 
 _MAX_NAMED: Final = 8
-_MAX_COMPILERS: Final = 4
 _DAMAGED: Final = (
     InstallerError,
     InvalidRecordEntry,
@@ -59,7 +56,7 @@ def bundle_variables(folder: Path) -> dict[str, str]:
     return {FETCHED_VARIABLE: str(folder / "code"), PACKAGES_VARIABLE: str(folder / "packages")}
 
 
-def install_bundle(bundle: Path, digest: str, folder: Path, *, compiles: bool = True) -> dict[str, str]:
+def install_bundle(bundle: Path, digest: str, folder: Path) -> dict[str, str]:
     """Write a bundle's code and packages below a folder, in place of earlier ones, and return `bundle_variables`.
 
     Raises:
@@ -81,8 +78,6 @@ def install_bundle(bundle: Path, digest: str, folder: Path, *, compiles: bool = 
         raise CodeError(Reason.CANNOT_INSTALL_PACKAGES, f"cannot install the job's bundle: {error}") from None
     finally:
         shutil.rmtree(wheels, ignore_errors=True)
-    if compiles and packages_in(packages):
-        _compile(packages)
     return variables
 
 
@@ -137,13 +132,6 @@ def _fit_to_image(manifest: PackageManifest, target: Path) -> list[str]:
         raise _unfit(f"{problem}; give all groups images with the same libraries")
     broken = broken_by(added, image)
     return sorted(module for module, names in providers().items() if names <= broken) if broken else []
-
-
-def _compile(folder: Path) -> None:
-    """Write the bytecode, which each process would otherwise compile again. Errors are left to the import."""
-    workers = min(os.cpu_count() or 1, _MAX_COMPILERS)
-    command = [sys.executable, "-I", "-W", "ignore", "-m", "compileall", "-qq", f"-j{workers}", str(folder)]
-    subprocess.run(command, check=False)  # noqa: S603 - our own command
 
 
 def _unfit(message: str) -> CodeError:

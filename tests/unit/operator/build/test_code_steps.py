@@ -233,6 +233,11 @@ def test_a_model_server_gets_no_data_and_makes_the_bundle_only_if_its_job_has_en
     assert mounts(containers(pod)["client"]) & {"fedjob-packages", "fedjob-data"} == {"fedjob-packages"}
 
 
+def test_a_program_can_keep_the_bytecode_of_its_packages():
+    aggregator = containers(built(accepted(strategy={"name": "own:Own"}), PodRole.AGGREGATOR))["aggregator"]
+    assert "fedjob-packages" in mounts(aggregator, writable=True)
+
+
 def data_of(pod):
     return json.loads(variables(containers(pod)["client"])["FEDJOB_CONFIG"])["data"]
 

@@ -80,6 +80,16 @@ def test_a_package_comes_before_the_image_but_after_the_standard_library(index, 
     assert job.printed_by(code) == ["0.1", "yes"]
 
 
+def test_only_the_modules_that_a_script_imports_are_compiled_and_their_bytecode_stays(index, job, monkeypatch):
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")  # as in the images
+    monkeypatch.delenv("PYTHONPYCACHEPREFIX", raising=False)
+    index.publish("tool", "1.0", files={"used.py": "", "unused.py": ""})
+    job.build("tool", "")
+    job.printed_by("import used")
+    compiled = {path.name.partition(".")[0] for path in (job.folder / "pod").rglob("*.pyc")}
+    assert compiled & {"used", "unused"} == {"used"}
+
+
 @pytest.mark.parametrize(("options", "expected"), [({}, "False"), (CLASS, "True")])
 def test_only_a_job_with_classes_changes_the_packages_of_our_programs(index, job, options, expected):
     index.publish("tool", "1.0")

@@ -32,4 +32,6 @@ def package_variables(environment: Mapping[str, str]) -> dict[str, str]:
     if str(startup.parent) in environment.get("PYTHONPATH", "").split(os.pathsep):
         return {}
     first = {"PYTHONPATH": str(startup.parent), "PATH": str(Path(folder, "bin"))}
-    return {name: os.pathsep.join(filter(None, (entry, environment.get(name)))) for name, entry in first.items()}
+    paths = {name: os.pathsep.join(filter(None, (entry, environment.get(name)))) for name, entry in first.items()}
+    # The first import writes a module's bytecode. Compiling all modules would take several times the installation.
+    return {**paths, "PYTHONDONTWRITEBYTECODE": ""}
