@@ -36,7 +36,7 @@ REPEATS: Final = 5
 
 def views(folder: Path, *, quick: bool) -> Section:
     """Measure the times, sizes and processor time of the page, `fedjob watch` and a scrape of the operator."""
-    run = _long_run(folder)
+    run = long_run(folder)
     steps = _log_pages(run)
     first, whole, size = _page(run)
     core = _watch(run, seconds=5.0 if quick else WATCH_SECONDS)
@@ -59,7 +59,7 @@ def views(folder: Path, *, quick: bool) -> Section:
     return Section(name="views", title=f"A job of {ROUNDS} rounds with {CLIENTS} clients", rows=rows, checks=checks)
 
 
-def _long_run(folder: Path) -> RunFolder:
+def long_run(folder: Path) -> RunFolder:
     """Return a short run whose log and status were extended."""
     fedjob_run(folder / "short", trivial_manifest(3, evaluate=False), "--set", "spec.rounds=2")
     run = RunFolder(folder / "short" / "run")

@@ -1,0 +1,1 @@
+"""The features of large models and of real repositories, through each interface."""
