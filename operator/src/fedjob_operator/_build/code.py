@@ -17,7 +17,6 @@ from fedjob_operator._core.state.conditions import is_finished
 from fedjob_operator._core.state.observed import PodRole
 from fedjob_protocol._codes.routes import AGGREGATOR_PORT
 from fedjob_protocol._kubernetes.pods.restricted import env_entries
-from fedjob_protocol._registry.references import ALGORITHM_VARIABLE, PATH_VARIABLE, module_of
 from fedjob_protocol._user_code.preparation import CodeTask, Download, store_in
 from fedjob_protocol._user_code.settings import installed_variables
 
