@@ -11,6 +11,7 @@ from bench import ROOT
 from bench.features.inputs import ROUNDS, SITES, VARIANTS, group, manifest, repository
 from bench.features.timing import FEDJOB, Command, Timer, daemon, python, run, until
 from bench.harness.children import free_port
+from bench.harness.machine import wait_until_idle
 from bench.interfaces.views import long_run
 
 _SAVE_GPT = (
@@ -90,6 +91,7 @@ def sites(timer: Timer) -> None:
         url = f"https://localhost:{free_port()}"
         stack.enter_context(daemon("hub", [FEDJOB, "federation", "serve", "labs", f"--url={url}"]))
         until(Path("federations/labs/access.json").exists)
+        wait_until_idle()  # the hub is still starting
         _invite(timer)
         _join(stack)
         clients = group(is_large=timer.is_large)
