@@ -10,8 +10,10 @@ import torch
 import yaml
 from safetensors.torch import load_file
 
+from fedjob_client._checks.script_restart import check_script_restart
 from fedjob_client._training.training import fitted
 from fedjob_client.errors import ArchitectureError, TensorsLostError, TrainerError
+from fedjob_protocol.training import TrainingConfig
 from tests.support.repository import ROOT
 from tests.support.runs import Folder, fedjob, write_manifest
 from tests.support.script_clients import edited, script_clients
@@ -137,6 +139,17 @@ def test_each_rank_keeps_its_shards_of_two_rounds_and_notices_their_loss(start, 
     newest.unlink()
     with pytest.raises(TensorsLostError, match="lacks its part"):
         client.train(4)
+
+
+def test_a_step_with_several_trainings_can_be_repeated(start):
+    client = start(SCRIPT, torchrunProcesses=2)
+    client.train(1)
+    assert check_script_restart(client.job, client.base, TrainingConfig()) == {"restart": "Same"}
+
+
+def test_a_script_for_torchrun_learns_which_setting_it_lacks(start):
+    with pytest.raises(TrainerError, match="set its group's torchrunProcesses"):
+        start(edited(SCRIPT, before="dist.init_process_group('gloo')"))
 
 
 def test_ranks_with_equal_state_store_one_copy(start, tmp_path):

@@ -14,8 +14,10 @@ from fedjob_protocol.config import ClientConfig
 
 _TORCHRUN: Final = re.compile(
     r"\s*torchrun\s+(?:--nnodes(?:=|\s+)(?P<nodes>[1-9][0-9]?)\s+"
-    r"|--nproc[-_]per[-_]node(?:=|\s+)(?P<processes>[1-9][0-9]?)\s+){1,2}"
+    r"|--nproc[-_]per[-_]node(?:=|\s+)(?P<processes>[1-9][0-9]?)\s+"
+    r"|--standalone\s+|--(?:rdzv[-_]\w+|master[-_](?:addr|port)|node[-_]rank)(?:=|\s+)\S+\s+)+"
 )
+"""The options in its last line say where the ranks meet, which the job decides."""
 
 
 class ScriptCommand(NamedTuple):
@@ -53,7 +55,9 @@ def parse_command(text: str) -> ScriptCommand:
         raise ValueError(f"{text!r} ends within a quotation; close it") from None
     if not words or not words[0].endswith(".py"):
         forms = "`train.py ARGUMENTS`, or `torchrun [--nnodes N] --nproc-per-node N train.py ARGUMENTS`"
-        raise ValueError(f"{text!r} does not begin with a Python file; write {forms}")
+        unknown = words[1:2] if words[:1] == ["torchrun"] else words[:1] if launcher else []
+        problem = f"has {unknown[0]}, which no job can follow" if unknown else "does not begin with a Python file"
+        raise ValueError(f"{text!r} {problem}; write {forms}")
     command = ScriptCommand(words[0], tuple(words[1:]))
     if launcher is None:
         return command

@@ -100,6 +100,7 @@ def test_the_options_of_torchrun_become_those_of_the_group(tmp_path, options, ex
         ("from trl import SFTTrainer\nSFTTrainer().train()", (), "script.federate(trainer)"),
         ("def (", (), "not valid Python"),
         (LOOP, ("--script", "absent.py"), "no file absent.py"),
+        (LOOP, ("--script", "torchrun --standalone --max-restarts 3 train.py"), "has --max-restarts, which no job"),
         (LOOP, ("--script", "bash train.py"), "does not begin with a Python file"),
         (LOOP, ("--script", "my train.py"), "rename my train.py"),
         (LOOP, ("jobs/job.yaml",), "outside the manifest's folder"),

@@ -155,7 +155,7 @@ class StepRequest:
     kept: KeptStates = field(default_factory=dict)
     """Empty before the first training."""
     tensor_files: frozenset[str] = frozenset()
-    """The `tensor_file` of each state of all ranks."""
+    """The `tensor_file` of each state that any rank may still need."""
     columns: tuple[str, ...] = ()
     room: Bytes | None = None
     """Shared memory for the result of a training."""

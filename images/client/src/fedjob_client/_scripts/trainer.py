@@ -128,6 +128,8 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         self._tensor_folder = self._folder_for_tensors() if config.torchrun_processes else None
         self.state = {}
         """For each object of ``keep``, its state at each rank."""
+        self._stored_files = frozenset[str]()
+        """The tensors of the state that the client has stored. It repeats a step from there, whatever that has done."""
         self.initial: Params | None = None
         """The job's model of round 0, for a script whose reference it is."""
         self.num_test_examples: int | None = None
@@ -208,7 +210,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             columns=order.wanted if order else (),
             room=shared_memory.room_for(data_bytes, len(request.params)) if request.training else None,
             reference=self._reference(),
-            tensor_files=frozenset(tensor_file(state) for states in self.state.values() for state in states),
+            tensor_files=self._stored_files | self._tensor_files(),
         )
         of_others = request
         if self.ready.model.is_distributed:
@@ -227,6 +229,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
 
     @override
     def state_dict(self) -> Mapping[str, Any]:
+        self._stored_files = self._tensor_files()
         return self.state
 
     @override
@@ -237,6 +240,7 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
         if any(len(states) != self._ranks for states in state.values()):
             raise TrainerError("it was stored with another number of ranks")
         self.state = state
+        self._stored_files = self._tensor_files()
 
     @property
     def class_to_idx(self) -> dict[str, int] | None:
@@ -265,6 +269,9 @@ class ScriptTrainer(RemoteTrainer[StepRequest, StepResult, dict[str, list[bytes]
             frozen=lambda: model.frozen,
             has_personal_output=lambda: model.has_personal_output,
         )
+
+    def _tensor_files(self) -> frozenset[str]:
+        return frozenset(tensor_file(state) for states in self.state.values() for state in states)
 
     def _folder_for_tensors(self) -> Path:
         if self._context.state_folder is not None:

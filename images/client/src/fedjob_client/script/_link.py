@@ -1,17 +1,20 @@
 """The connection of a script's process to its client, and the last message on it: why the script has stopped."""
 
 import os
+import re
 import sys
 import traceback
 from contextlib import suppress
 from functools import cache
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from fedjob_client._gpu import named
 from fedjob_client._remote.parent import Parent
 from fedjob_client._remote.stacks import place_of, script_frames
 from fedjob_client.errors import ClientError, GpuAssertError, TrainerError, _MisuseError, one_line
 from fedjob_protocol._runtime.process import EXIT_FATAL
+
+_NEEDS_TORCHRUN: Final = re.compile(r"^'(RANK|LOCAL_RANK|WORLD_SIZE)'$|environment variable RANK expected")
 
 
 class Link(Parent):
@@ -76,4 +79,6 @@ def _as_client_error(error: BaseException) -> ClientError:
     except ClientError as ours:
         return ours
     except BaseException:  # noqa: BLE001 - the script's own
+        if "RANK" not in os.environ and _NEEDS_TORCHRUN.search(str(error)):
+            return TrainerError(f"{one_line(error)}; the script expects torchrun, so set its group's torchrunProcesses")
         return TrainerError(one_line(error))
