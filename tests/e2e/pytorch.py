@@ -37,10 +37,15 @@ def site_packages(image: str) -> Path:
     return pytest.fail(f"no torch/_C{suffix}; make .venv-adapters with the image's Python, or set FEDJOB_E2E_TORCH")
 
 
+def _names_in(folder: Path) -> list[str]:
+    """Return the folders to lend. PyTorch finds gloo by an entry point, in its metadata."""
+    return [*(name for name in PACKAGES if (folder / name).is_dir()), min(folder.glob("torch-*.dist-info")).name]
+
+
 def copy_to_nodes(cluster: str, folder: Path) -> str:
     """Copy PyTorch to each node that lacks this version; return its folder there."""
     target = f"{ON_NODES}/{min(folder.glob('torch-*.dist-info')).stem}"
-    names = [name for name in PACKAGES if (folder / name).is_dir()]
+    names = _names_in(folder)
     for node in command("kind", "get", "nodes", "--name", cluster).split():
         if "complete" in command("docker", "exec", node, "sh", "-c", f"mkdir -p {target} && ls {target}").split():
             continue
@@ -56,9 +61,8 @@ def copy_to_nodes(cluster: str, folder: Path) -> str:
 def lend_to_processes(folder: Path, target: Path) -> dict[str, str]:
     """Link the packages that the nodes get into a new folder; return the variables with which Python finds them."""
     target.mkdir()
-    for name in PACKAGES:
-        if (folder / name).is_dir():
-            (target / name).symlink_to(folder / name)
+    for name in _names_in(folder):
+        (target / name).symlink_to(folder / name)
     return {"PYTHONPATH": str(target)}
 
 
