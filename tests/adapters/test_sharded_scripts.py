@@ -147,6 +147,12 @@ def test_a_step_with_several_trainings_can_be_repeated(start):
     assert check_script_restart(client.job, client.base, TrainingConfig()) == {"restart": "Same"}
 
 
+def test_a_rank_that_waits_for_another_says_so(start, capfd):
+    text = edited(SCRIPT, before="_transfer.NOTE_SECONDS = 0", within="rank or __import__('time').sleep(1)")
+    start(text, torchrunProcesses=2).train(1)
+    assert "rank 1 ended its pass 0 s ago, but another rank has not" in capfd.readouterr().err
+
+
 def test_a_script_for_torchrun_learns_which_setting_it_lacks(start):
     with pytest.raises(TrainerError, match="set its group's torchrunProcesses"):
         start(edited(SCRIPT, before="dist.init_process_group('gloo')"))

@@ -89,7 +89,7 @@ class DistributedModel(ModuleModel):
 
     @override
     def _agreed(self, *, has_examples: bool) -> bool:
-        return self._transfer.of_first(has_examples)
+        return self._transfer.after_pass(has_examples)
 
     @override
     def _checksum(self) -> int:

@@ -178,7 +178,8 @@ class TensorFiles:
             fcntl.flock(held, fcntl.LOCK_EX)
             if not file.exists():
                 with replacing(file) as stream:
-                    torch.save([_compact(tensor) for tensor in tensors], stream)
+                    # The zip format would compute a second, slower checksum.
+                    torch.save([_compact(tensor) for tensor in tensors], stream, _use_new_zipfile_serialization=False)
             lock.unlink(missing_ok=True)
 
 

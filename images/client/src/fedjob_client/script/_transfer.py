@@ -6,7 +6,9 @@ PyTorch's distributed checkpoints say which *part* of a tensor a rank holds. Ran
 The blocks pass through a gloo group of their own. NCCL would end a rank that waits for a slower one.
 """
 
+import logging
 import math
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
@@ -24,6 +26,13 @@ from fedjob_client.trainer import Array, Params
 BLOCK_BYTES: Final = 4 << 20
 PATIENCE: Final = timedelta(days=365)
 """The job's own deadlines end a rank that hangs."""
+NOTE_SECONDS: Final = 30.0
+_STILL_TRAINING: Final = (
+    "rank %d ended its pass %.0f s ago, but another rank has not; if that one waits, let all ranks make the same calls "
+    "of the model, also those that evaluate it"
+)
+
+_log = logging.getLogger(__name__)
 
 Value = TypeVar("Value")
 Index: TypeAlias = tuple[Any, ...]
@@ -84,6 +93,16 @@ class Transfer:
         box = [value]
         dist.broadcast_object_list(box, 0, group=self._group)
         return box[0]
+
+    def after_pass(self, value: Value) -> Value:
+        """Wait until all ranks have ended their pass, and do as `of_first`. A long wait is logged with its cause."""
+        note = threading.Timer(NOTE_SECONDS, _log.warning, (_STILL_TRAINING, self._rank, NOTE_SECONDS))
+        note.daemon = True
+        note.start()
+        try:
+            return self._of_all(value)[0]
+        finally:
+            note.cancel()
 
     def scatter(self, params: Params, find_tensors: Callable[[], Mapping[str, Any]]) -> None:
         """Load the arrays of rank 0 into the tensors, and prove that each rank then holds its part of them."""
