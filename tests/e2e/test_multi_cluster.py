@@ -7,8 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 
+import numpy as np
 import pytest
 import yaml
+from safetensors.numpy import load_file
 
 from tests.e2e import pytorch
 from tests.e2e.hubs import coordinate, free_node_port, node_address
@@ -131,7 +133,7 @@ def variables(**values):
 def stored_code(kubectl, home, script):
     """Put a script into a ConfigMap as the guide says, and return `spec.code`."""
     (home / "train.py").write_text(script, encoding="utf-8")
-    (packing,) = [block for block in blocks(GUIDE, "sh") if "configmap" in block]
+    (packing,) = [block for block in blocks(GUIDE, "sh") if "create configmap" in block]
     digest = command("sh", "-euc", packing.replace("studies", kubectl.namespace), cwd=home).split()[-2]
     return {"configMap": "lesions-code", "digest": f"sha256:{digest}", "groups": ["hospitals"]}
 
@@ -305,7 +307,7 @@ def await_held_nodes(site, number):
 
 @pytest.mark.timeout(1800, func_only=True)
 def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_loss_of_either(
-    kubectl, sites_cluster, loaded_images, home, stack, tmp_path
+    kubectl, sites_cluster, loaded_images, torch_image, home, stack, tmp_path
 ):
     image = loaded_images["client"]
     packages = pytorch.site_packages(image)
@@ -346,6 +348,24 @@ def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_los
     assert digest_of(kubectl, "sharded") == Folder(tmp_path / "run").status().model.digest
     assert callers(north) == set()
     assert_nothing_is_left(north)
+
+    # The same job with a further client, whose pods are the coordinator's and have another build of PyTorch.
+    kubectl("delete", "configmap", "lesions-code")
+    code = stored_code(kubectl, home, held_script()) | {"groups": ["hospitals", "lab"]}
+    mixed = job("mixed", GROUP, code=code, privacy=None, **SPEC)
+    mixed["spec"]["clientGroups"].append(GROUP | {"name": "lab", "replicas": 1, "image": torch_image})
+    kubectl.apply(mixed)
+    await_listing(kubectl, "mixed", "north: Approval")
+    north.command("approve", "mixed")
+    digest_of(kubectl, "mixed")
+    coordinate(kubectl, home, "model", "pull", "mixed", "--checkpoint=final", "--file", "mixed.safetensors")
+    both = write_manifest(home, manifest("both", **SPEC, clientGroups=[GROUP | {"name": "lab", "replicas": 2}]))
+    assert fedjob("run", both, "--dir", tmp_path / "both", cwd=home, timeout=SECONDS, **with_torch).returncode == 0
+    pull = "model", "pull", tmp_path / "both", "--checkpoint=final", "--file", "both.safetensors"
+    assert fedjob(*pull, cwd=home).returncode == 0
+    found = load_file(home / "mixed.safetensors")
+    for name, expected in load_file(home / "both.safetensors").items():
+        np.testing.assert_allclose(found[name], expected, rtol=0, atol=2e-5, err_msg=name)
 
 
 def test_a_deployment_moves_to_the_chart_and_then_runs_an_allowed_image(
