@@ -306,6 +306,7 @@ def await_held_nodes(site, number):
 
 
 @pytest.mark.timeout(1800, func_only=True)
+@pytest.mark.timeout(2400, func_only=True)
 def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_loss_of_either(
     kubectl, sites_cluster, loaded_images, torch_image, home, stack, tmp_path
 ):

@@ -68,7 +68,6 @@ spec:
     replicas: 0
     maxReplicas: 4
     trainer: my_package.client:MyTrainer
-    nodes: 1
     training: {epochs: 2}
     device: GPU
   - name: outside
