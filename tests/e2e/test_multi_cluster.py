@@ -163,6 +163,15 @@ def await_listing(kubectl, name, words):
     print(wait_until(lambda: (found := listing()).rstrip().endswith(words) and found, listing, SECONDS))
 
 
+def screen_of(site, name):
+    """Return what a steward reads of a job once its code has arrived, which follows its announcement."""
+
+    def screen():
+        return " ".join(site.command("show", name).split())
+
+    return wait_until(lambda: "not received the code" not in (found := screen()) and found, screen, SECONDS)
+
+
 def await_message(kubectl, name, words):
     """Wait until the status of a job has these words."""
     return kubectl.wait_for_job(name, lambda status: words in status.get("message", ""), words, SECONDS)
@@ -332,7 +341,7 @@ def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_los
     sites_cluster.on_node("touch", f"{north.folder}/hold-2", f"{north.folder}/hold-3")
     kubectl.apply(job("sharded", GROUP, code=stored_code(kubectl, home, CALL + held_script()), privacy=None, **SPEC))
     await_listing(kubectl, "sharded", "north: Approval")
-    assert "without TLS" in " ".join(north.command("show", "sharded").split())
+    assert "without TLS" in screen_of(north, "sharded")
     north.command("approve", "sharded")
 
     # With a GPU for only one pod, the site gives that one back.
@@ -357,6 +366,7 @@ def test_a_client_of_two_pods_at_a_site_reaches_only_itself_and_outlasts_the_los
     mixed["spec"]["clientGroups"].append(GROUP | {"name": "lab", "replicas": 1, "image": torch_image})
     kubectl.apply(mixed)
     await_listing(kubectl, "mixed", "north: Approval")
+    assert "2 pods of its own" in screen_of(north, "mixed")
     north.command("approve", "mixed")
     digest_of(kubectl, "mixed")
     coordinate(kubectl, home, "model", "pull", "mixed", "--checkpoint=final", "--file", "mixed.safetensors")
