@@ -13,7 +13,7 @@ from typing import Final
 
 from bench.features import bundles, cluster, local
 from bench.features.inputs import write_code
-from bench.features.timing import Timer, python, run
+from bench.features.timing import Timer, adopt_orphans, python, run
 from bench.harness.machine import Others, describe, require_linux
 from bench.harness.report import Section, write_json
 from fedjob_protocol.config import ONE_THREAD
@@ -32,6 +32,7 @@ def main() -> None:
     parser.add_argument("--only", choices=("small", "large"), help="leave out the other input")
     parser.add_argument("--json", type=Path, metavar="FILE")
     options = parser.parse_args()
+    adopt_orphans()
     os.environ.update(ONE_THREAD)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     run(python("fedjob.Job, fedjob.Federation"))  # fills the caches

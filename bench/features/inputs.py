@@ -13,9 +13,10 @@ from fedjob_protocol._user_code.sources import GitSource
 
 SITES: Final = ("north", "south", "west")
 ROUNDS: Final = 3
+MASKED: Final[dict[str, Any]] = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
 VARIANTS: Final[dict[str, dict[str, Any]]] = {
     "int4": {"training": {"updateType": "Int4"}},
-    "masked-int2": {"training": {"updateType": "Int2"}, "privacy": {"secureAggregation": {}}},
+    "masked-int2": {"training": {"updateType": "Int2"}, **MASKED},
     "round-0": {"evaluation": {"modes": ["Clients"], "initialModel": True}},
     "kept": {"aggregator": {"storage": {"keepEveryRounds": 1}}},
 }

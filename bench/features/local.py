@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 
 from bench import ROOT
-from bench.features.inputs import ROUNDS, SITES, VARIANTS, group, manifest, repository
+from bench.features.inputs import MASKED, ROUNDS, SITES, VARIANTS, group, manifest, repository
 from bench.features.timing import FEDJOB, Command, Timer, daemon, python, run, until
 from bench.harness.children import free_port
 from bench.harness.machine import wait_until_idle
@@ -61,11 +61,12 @@ def _run_both(timer: Timer, name: str, file: str) -> None:
 
 
 def nodes(timer: Timer) -> None:
-    """The start and one step of a sharded client with two or four nodes. It needs PyTorch."""
+    """The start and three steps of a sharded client with two or four nodes. It needs PyTorch."""
     count, width = (4, 768) if timer.is_large else (2, 64)
     run(["cp", ROOT / "examples/08-sharded/train.py", "code"])
     arguments = [f"--width={width}", "--steps=1"]
     torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr=127.0.0.1"]
+    run([sys.executable, "-c", "import torch._dynamo, torch.distributed.fsdp"])  # fills the caches
     timer.floor("torchrun", [*torchrun, f"--nproc-per-node={count}", "code/train.py", *arguments])
     client = {"name": "lab", "replicas": 1, "trainer": "train.py", "args": arguments, "nodes": count}
     _run_both(timer, "nodes", manifest("nodes", client))
@@ -95,12 +96,11 @@ def sites(timer: Timer) -> None:
         _invite(timer)
         _join(stack)
         clients = group(is_large=timer.is_large)
-        masked = {"privacy": {"secureAggregation": {}}, "strategy": {"weighting": "Uniform"}}
-        timer.floor("masked job without sites", [FEDJOB, "run", manifest("here", clients, **masked)])
+        timer.floor("masked job without sites", [FEDJOB, "run", manifest("here", clients, **MASKED)])
         del clients["replicas"]
         clients["external"] = {"federation": "labs"}
         for name in ("command", "python"):
-            file = manifest(name, clients, data={"name": "rows"}, **masked)
+            file = manifest(name, clients, data={"name": "rows"}, **MASKED)
             command = [FEDJOB, "run", file] if name == "command" else python(f"fedjob.Job.from_yaml({file!r}).run()")
             _run_at_sites(timer, name, command)
 

@@ -1,5 +1,6 @@
 """Times commands, each beside the *floor* of its feature: the plainest way to do the same work."""
 
+import ctypes
 import os
 import subprocess
 import sys
@@ -17,8 +18,14 @@ from bench.harness.report import Row
 FEDJOB: Final = str(Path(sys.executable).with_name("fedjob"))
 COMMAND_SECONDS: Final = 900.0
 WAIT_SECONDS: Final = 120.0
+_PR_SET_CHILD_SUBREAPER: Final = 36
 
 Command = Sequence[str | Path]
+
+
+def adopt_orphans() -> None:
+    """Keep the processor time of ranks that end after their torchrun among that of our descendants."""
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
 def python(code: str) -> Command:
