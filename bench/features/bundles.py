@@ -34,7 +34,7 @@ def _measure(timer: Timer, git: GitSource) -> None:
     _make(making)  # gives the floor its lock, and fills the caches of the index
     receipt = Receipt.model_validate_json(Path("store", RECEIPT_FILE).read_bytes())
     Path("lock.txt").write_text(receipt.lock or "")
-    uv = [Path(sys.executable).with_name("uv"), "pip", "install", "--no-cache", "--system-certs", "--no-deps"]
+    uv = [str(Path(sys.executable).with_name("uv")), "pip", "install", "--no-cache", "--system-certs", "--no-deps"]
     uv += ["--python", sys.executable, "--target=floor"]
 
     timer.floor("git clone, uv pip install", ["git", "clone", "--depth=1", git.url, "clone"], [*uv, "-r", "lock.txt"])
