@@ -47,10 +47,12 @@ def _jobs(timer: Timer, namespace: str) -> None:
     timer.floor("lossless job: kubectl apply", *applied("plain", code=code))
     for name, fields in VARIANTS.items():
         timer.time(f"{name}: kubectl apply", *applied(name, code=code, **fields))
-    with repository(os.environ[HOST_VARIABLE], is_large=timer.is_large) as git:
-        timer.time("git: kubectl apply", *applied("git", code={"git": git.model_dump()}))
     clients = group(is_large=timer.is_large, rate=2)
     timer.time("edit, and one more round: kubectl apply", *applied("plain", ROUNDS + 1, code=code))
+    # Code from Git would get the image with PyTorch.
+    clients["image"] = run(_kubectl(namespace, "get", "fj/plain", "--output=jsonpath={.status.images.client}"))
+    with repository(os.environ[HOST_VARIABLE], is_large=timer.is_large) as git:
+        timer.time("git: kubectl apply", *applied("git", code={"git": git.model_dump()}))
 
     opened = f"fedjob.open('kept', namespace={namespace!r})"
     timer.floor("kubectl get", _kubectl(namespace, "get", "fj/kept", "--output=yaml"))

@@ -20,7 +20,9 @@ _SAVE_GPT = (
 _GPT_SCRIPT = """
 import transformers
 from fedjob_client import script
-for epoch in script.rounds(transformers.AutoModelForCausalLM.from_pretrained({!r})):
+model = transformers.AutoModelForCausalLM.from_pretrained({!r})
+for epoch in script.rounds(model):
+    model.lm_head.weight.data += 0.01
     epoch.report(num_examples=1)
 """
 
