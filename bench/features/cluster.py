@@ -49,8 +49,6 @@ def _jobs(timer: Timer, namespace: str) -> None:
         timer.time(f"{name}: kubectl apply", *applied(name, code=code, **fields))
     clients = group(is_large=timer.is_large, rate=2)
     timer.time("edit, and one more round: kubectl apply", *applied("plain", ROUNDS + 1, code=code))
-    # Code from Git would get the image with PyTorch.
-    clients["image"] = run(_kubectl(namespace, "get", "fj/plain", "--output=jsonpath={.status.images.client}"))
     with repository(os.environ[HOST_VARIABLE], is_large=timer.is_large) as git:
         timer.time("git: kubectl apply", *applied("git", code={"git": git.model_dump()}))
 
