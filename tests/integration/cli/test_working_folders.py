@@ -112,7 +112,7 @@ def test_a_run_whose_code_writes_nothing_points_to_no_files(tmp_path):
 def test_a_large_folder_is_refused_with_the_field_that_settles_it(tmp_path, command):
     file = a_project(tmp_path, trainer="caching.py")
     with (file.parent / "weights.bin").open("wb") as weights:
-        weights.truncate(400_000_000)
+        weights.truncate(1_200_000_000)
 
     done = fedjob(command, file, cwd=file.parent)
 

@@ -20,7 +20,6 @@ from fedjob_client._nodes.links import NodeKey, node_rank
 from fedjob_client._nodes.messages import NodeHello, Order, Start, WorkerHello
 from fedjob_client._nodes.torchrun import Torchrun
 from fedjob_client._remote.children import WATCH_SECONDS, Children
-from fedjob_client._remote.identity import new_identity
 from fedjob_client._remote.interface import Watch, unwatched
 from fedjob_client._remote.tls import TlsLink
 from fedjob_client._remote.variables import LOOPBACK, loopback_variables
@@ -88,6 +87,8 @@ class _Nodes:
     """The `Launcher` of one start. It listens only until all workers have come."""
 
     def __init__(self, plan: Plan) -> None:
+        from fedjob_client._remote.identity import new_identity  # noqa: PLC0415 - slow, and only for several nodes
+
         self._plan = plan
         self._is_local = are_nodes_local()
         self._key = NodeKey(new_identity("node").pem if self._is_local else os.environ.get(NODE_KEY_VARIABLE, ""))
