@@ -55,7 +55,8 @@ def parse_command(text: str) -> ScriptCommand:
         raise ValueError(f"{text!r} ends within a quotation; close it") from None
     if not words or not words[0].endswith(".py"):
         forms = "`train.py ARGUMENTS`, or `torchrun [--nnodes N] --nproc-per-node N train.py ARGUMENTS`"
-        unknown = words[1:2] if words[:1] == ["torchrun"] else words[:1] if launcher else []
+        is_torchrun = text.split()[:1] == ["torchrun"]
+        unknown = [word for word in words if word != "torchrun"] if is_torchrun else []
         problem = f"has {unknown[0]}, which no job can follow" if unknown else "does not begin with a Python file"
         raise ValueError(f"{text!r} {problem}; write {forms}")
     command = ScriptCommand(words[0], tuple(words[1:]))
