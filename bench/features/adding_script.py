@@ -1,4 +1,4 @@
-"""A training script that adds random values to a model of TENSORS matrices of WIDTH x WIDTH, times RATE."""
+"""A training script that adds random values to square matrices. Arguments: TENSORS WIDTH RATE TYPE."""
 
 import sys
 
@@ -7,10 +7,10 @@ import numpy as np
 from fedjob_client import script
 
 if __name__ == "__main__":
-    tensors, width, rate = map(int, sys.argv[1:])
-    size = (width, width)
-    model = {f"layer{number}": np.zeros(size, np.float32) for number in range(tensors)}
-    direction = rate * np.random.default_rng(script.context().index).standard_normal(size, np.float32)
+    tensors, width, rate, dtype = sys.argv[1:]
+    size = (int(width), int(width))
+    model = {f"layer{number}": np.zeros(size, dtype) for number in range(int(tensors))}
+    direction = float(rate) * np.random.default_rng(script.context().index).standard_normal(size, np.float32)
 
     def evaluate() -> dict[str, float]:
         return {"first": float(model["layer0"][0, 0]), "num_examples": 1}

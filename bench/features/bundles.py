@@ -41,6 +41,9 @@ def _measure(timer: Timer, git: GitSource) -> None:
     shutil.rmtree("floor")
     with timer.timing(f"make a bundle of {receipt.bytes / 1e6:.1f} MB"):
         _make(making)
+    project = recipe.model_copy(update={"requirements": "pyproject.toml"})
+    with timer.timing("the same from pyproject.toml, with a library from Git"):
+        _make(CodeTask(scratch=making.scratch, store=f"{here}/other-store", recipe=project))
 
     imports = [sys.executable, "-c", LARGE_IMPORTS if timer.is_large else SMALL_IMPORTS]
     (archive,) = Path("store").glob("*.tar.gz")

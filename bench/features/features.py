@@ -11,17 +11,24 @@ from contextlib import chdir
 from pathlib import Path
 from typing import Final
 
-from bench.features import bundles, cluster, local
+from bench.features import bundles, cluster, cluster_gpus, cluster_sites, local, pytorch, sites
 from bench.features.inputs import write_code
 from bench.features.timing import Timer, adopt_orphans, python, run
 from bench.harness.machine import Others, describe, require_linux
 from bench.harness.report import Section, write_json
 from fedjob_protocol.config import ONE_THREAD
 
-PARTS: Final = {
-    part.__name__: part
-    for part in (local.jobs, local.nodes, local.export, local.sites, bundles.bundle, cluster.cluster)
-}
+_HERE: Final = (local.jobs, local.faults, local.trackers, sites.sites, bundles.bundle)
+_WITH_PYTORCH: Final = (pytorch.nodes, pytorch.streams, pytorch.export)
+_ON_A_CLUSTER: Final = (
+    cluster.cluster_jobs,
+    cluster.cluster_code,
+    cluster.cluster_nodes,
+    cluster_sites.cluster_sites,
+    cluster_gpus.giving_way,
+    cluster_gpus.kueue,
+)
+PARTS: Final = {part.__name__.replace("_", "-"): part for part in (*_HERE, *_WITH_PYTORCH, *_ON_A_CLUSTER)}
 
 
 def main() -> None:

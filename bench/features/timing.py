@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 import psutil
 
@@ -35,13 +35,28 @@ def python(code: str) -> Command:
 
 def run(command: Command, variables: Mapping[str, str] | None = None) -> str:
     """Return the output of a command, or exit if it fails."""
-    environment = {**os.environ, **(variables or {})}
-    done = subprocess.run(
+    done = _completed(command, variables or {})
+    if done.returncode != 0:
+        _exit_with(done)
+    return done.stdout
+
+
+def failure_of(command: Command, words: str) -> None:
+    """Run a command, and exit unless it fails with some words."""
+    done = _completed(command, {})
+    if done.returncode == 0 or words not in done.stdout + done.stderr:
+        _exit_with(done)
+
+
+def _completed(command: Command, variables: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, **variables}
+    return subprocess.run(
         command, env=environment, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False
     )
-    if done.returncode != 0:
-        sys.exit(f"bench: {command} ended with exit code {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}")
-    return done.stdout
+
+
+def _exit_with(done: subprocess.CompletedProcess[str]) -> NoReturn:
+    sys.exit(f"bench: {done.args} ended with exit code {done.returncode}:\n{(done.stdout + done.stderr)[-2000:]}")
 
 
 @contextmanager

@@ -28,6 +28,11 @@ class ChartSite:
         """Run `fedjob-client` in the agent's pod."""
         return self.run("kubectl", "exec", "deployment/agent", "--", "fedjob-client", *arguments)
 
+    def decide(self, **decisions: object) -> None:
+        """Upgrade the release with further decisions."""
+        values = json.dumps({"decisions": decisions})
+        self.run("helm", "upgrade", "site", ROOT / "charts/fedjob-site", "--reuse-values", "--values", "-", text=values)
+
     def log(self) -> str:
         """Return the agent's log."""
         return self.run("kubectl", "logs", "deployment/agent")

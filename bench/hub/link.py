@@ -3,6 +3,7 @@
 All connections share the rate of a direction. It models neither losses nor TCP's handshake and slow start.
 """
 
+import math
 import socket
 import sys
 import threading
@@ -25,6 +26,8 @@ class Direction:
         self, bits_per_second: float, delay_seconds: float, is_shaped: Callable[[], bool] = lambda: True
     ) -> None:
         self.shaped_bytes = 0
+        self.cut_each_bytes = math.inf
+        """Whenever so many more bytes have been shaped, the connection that carries them is cut."""
         self._is_shaped = is_shaped
         self._rate, self._delay = bits_per_second / 8, delay_seconds
         self._free_at, self._lock = 0.0, threading.Lock()
@@ -40,6 +43,8 @@ class Direction:
                     continue
                 with self._lock:
                     self.shaped_bytes += len(block)
+                    if self.shaped_bytes % self.cut_each_bytes < len(block) < self.shaped_bytes:
+                        break
                     sent_at = self._free_at = max(self._free_at, time.monotonic()) + len(block) / self._rate
                 blocks.put((sent_at + self._delay, block))
                 _sleep_until(sent_at - QUEUE_SECONDS)
