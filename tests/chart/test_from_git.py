@@ -211,3 +211,20 @@ def test_a_consent_is_to_the_offer_that_was_shown_and_a_person_can_still_give_it
     agent = Api(api_server.access.who((north.folder / "token").read_text()))
     own_values = path("configmaps", north.namespace, "agent")
     assert agent.request("PUT", own_values, north.api.get("configmaps", north.namespace, "agent")).status == 403
+
+
+@pytest.mark.parametrize("decisions", [{}, {"join": True}], ids=["joining", "running"])
+def test_an_agent_annotates_its_pod_once_its_decisions_are_outdated(api_server, helm, heart, namespace, decisions):
+    heart.command("federation", "invite", "heart", "north")
+    north = GitSite(api_server, helm, heart, "north", f"{namespace}-north", decisions=decisions)
+    spec = north.api.get("deployments", north.namespace, "agent")["spec"]["template"]["spec"]
+    north.api.create("pods", north.namespace, {"metadata": {"name": "agent"}, "spec": spec})
+    decided = decisions | {"offer": north.status("offerDigest")["offerDigest"]}
+
+    def annotations():
+        return north.api.get("pods", north.namespace, "agent")["metadata"].get("annotations")
+
+    assert not annotations()
+    sync(api_server, helm, SITE_CHART, north.namespace, **north.values | {"decisions": decided})
+    first = wait_until(annotations, "a change of the pod")
+    wait_until(lambda: annotations() != first, "a further one, since the file is still the old one")

@@ -18,6 +18,7 @@ from fedjob_agent._dialog.person import user_name
 from fedjob_agent._dialog.terminal import require_consent, say
 from fedjob_agent._hub.status_log import StatusLog
 from fedjob_agent._offer.workload import consent_lines
+from fedjob_agent._running.refresh import NO_REFRESH, REFRESH_SECONDS, Refresh
 from fedjob_agent._running.status_maps import STATUS_MAP, StatusMaps
 from fedjob_agent._running.status_texts import offer_texts
 from fedjob_agent._state.declared import read_decisions
@@ -28,7 +29,6 @@ from fedjob_protocol.wire import Answer
 POLL_SECONDS: Final = 0.2
 JOIN_SECONDS: Final = 120.0
 """Longest time that ``consent`` waits for the end of the ``join``."""
-SHOW_SECONDS: Final = 5.0
 
 
 class Terms(Answer):
@@ -65,17 +65,20 @@ def awaiting_consent(folder: AgentFolder) -> Iterator[Ask]:
         write_record(_terms_file(folder), terms)
         say(f"The site waits for your consent. To give it, run `{folder.command('consent')}`.")
         maps = StatusMaps.of(os.environ)
+        refresh = Refresh.of(os.environ)
         log = StatusLog()
         show_at = 0.0
         while read_record(_answer_file(folder), Terms) != terms:
             wanted = read_decisions(os.environ)
             if wanted.offer == terms.digest or (wanted.join and terms.can_wait):
                 return False
-            if maps and time.monotonic() >= show_at:
-                show_at = time.monotonic() + SHOW_SECONDS
+            if maps and refresh and time.monotonic() >= show_at:
+                show_at = time.monotonic() + REFRESH_SECONDS
                 texts = offer_texts([*terms.public_lines], terms.digest, is_consented=False, wanted=wanted)
                 with log.attempt("cannot write the site's status, retrying"):
                     maps.write(STATUS_MAP, {"site": ["The agent starts once the site has consented."], **texts})
+                with log.attempt(NO_REFRESH):
+                    refresh.look()
             time.sleep(POLL_SECONDS)
         _answer_file(folder).unlink()
         return True

@@ -4,7 +4,8 @@ Six loops run side by side. `_exchange` polls the hub with the site's decisions,
 projects. `_watch` sees a person edit the policy or approve a job. `_publish` sends the site's offer for the catalogue,
 `_fetch_bundles` fetches code, `_collect` results, and `_expire` deletes the rows of ended projects. Any news leads to
 `_reconsider`, which decides on everything anew, and starts or stops the members. At a site with training pods, `_sweep`
-deletes those that have no member. With the chart, `_report` shows the site's state in ConfigMaps.
+deletes those that have no member. With the chart, `_report` shows the site's state in ConfigMaps, and
+`_refresh` looks for new values.
 
 A *snapshot* is an offer with the policy and the file versions that it was made from. The `Desk` stores each job's
 analysis. ``self._status.attempt(topic)`` logs an error of its block instead of raising it, and
@@ -41,6 +42,7 @@ from fedjob_agent._projects.cohorts import watched_files
 from fedjob_agent._projects.desk import ProjectDesk, delete_ended
 from fedjob_agent._running.declared import apply_decisions
 from fedjob_agent._running.jobs import ENDED, JobsReview, SiteJobs, close_jobs
+from fedjob_agent._running.refresh import NO_REFRESH, REFRESH_SECONDS, Refresh
 from fedjob_agent._running.status_maps import CODE_MAP, STATUS_MAP, StatusMaps
 from fedjob_agent._running.status_texts import AgentView, StatusTexts
 from fedjob_agent._state.declared import Decisions, decisions_file, has_consent, read_decisions
@@ -145,6 +147,8 @@ class Agent:
             steps["cannot write the site's status, retrying"] = partial(
                 self._report, self._maps, StatusTexts(self._folder)
             )
+        if refresh := Refresh.of(os.environ):
+            steps[NO_REFRESH] = partial(self._refresh, refresh)
         tasks = [asyncio.create_task(self._repeat(topic, step)) for topic, step in steps.items()]
         stopping = asyncio.create_task(self.stopping.wait())
         has_left = False
@@ -486,6 +490,10 @@ class Agent:
         with suppress(TimeoutError):
             async with asyncio.timeout(REPORT_SECONDS):
                 await self._reviewed.wait()
+
+    async def _refresh(self, refresh: Refresh) -> None:
+        await asyncio.sleep(REFRESH_SECONDS)
+        await asyncio.to_thread(refresh.look)
 
     async def _expire(self) -> None:
         """Delete rows that no project may keep. That can wait for a command, so it must not hold up the decisions."""
