@@ -9,6 +9,7 @@ The blocks pass through a gloo group of their own. NCCL would end a rank that wa
 import logging
 import math
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
@@ -24,6 +25,8 @@ from fedjob_client.torch._tensors import _borrowed, fingerprint, is_plain
 from fedjob_client.trainer import Array, Params
 
 BLOCK_BYTES: Final = 4 << 20
+BLOCKS_AHEAD: Final = 2
+"""So many blocks travel while rank 0 works on an earlier one."""
 PATIENCE: Final = timedelta(days=365)
 """The job's own deadlines end a rank that hangs."""
 NOTE_SECONDS: Final = 30.0
@@ -120,18 +123,22 @@ class Transfer:
                     else:
                         shard[block.in_shard].copy_(values)
                 else:
-                    shard[block.in_shard].copy_(self._received(block, shard, 0))
+                    shard[block.in_shard].copy_(self._receiving(block, shard, 0)())
         self._prove([digest.digest() for digest in sent], names, find_tensors())
 
     def gather(self, tensors: Mapping[str, Any]) -> Iterator[tuple[str, _Block, Any]]:
         """On rank 0, yield each block of some tensors with its values. The other ranks send theirs, and yield none."""
+        arriving: deque[tuple[str, _Block, Callable[[], Any]]] = deque()
         for name, value in self._unchanged(tensors).items():
             shard = shard_of(value).detach()
             for rank, block in self._blocks(name, shard, is_once=True):
                 if self._rank:
                     dist.send(_bytes(shard[block.in_shard]), 0, group=self._group)
-                else:
-                    yield name, block, self._received(block, shard, rank) if rank else shard[block.in_shard].cpu()
+                    continue
+                await_values = self._receiving(block, shard, rank) if rank else shard[block.in_shard].cpu
+                arriving.append((name, block, await_values))
+                yield from _arrived(arriving, BLOCKS_AHEAD)
+        yield from _arrived(arriving, 0)
 
     def check_replicas(self, tensors: Mapping[str, Any]) -> None:
         """Refuse trained tensors in which two ranks with the same part differ, since only one of them counts."""
@@ -168,10 +175,16 @@ class Transfer:
             if self._rank in (0, rank) and not (is_once and parts.index(part) < rank):
                 yield from ((rank, block) for block in _blocks_of(part, shard))
 
-    def _received(self, block: _Block, like: Any, rank: int) -> Any:
+    def _receiving(self, block: _Block, like: Any, rank: int) -> Callable[[], Any]:
+        """Begin to receive a block, and return a function that waits for its values."""
         values = torch.empty(block.shape, dtype=like.dtype, device="cpu")
-        dist.recv(_bytes(values), rank, group=self._group)
-        return values
+        request: Any = dist.irecv(_bytes(values), rank, group=self._group)
+
+        def await_values() -> Any:
+            request.wait()
+            return values
+
+        return await_values
 
     def _of_all(self, value: Value) -> list[Value]:
         values = [value] * dist.get_world_size()
@@ -183,6 +196,12 @@ class Transfer:
             if form != self._forms[name]:
                 raise _MisuseError(f"the loop has changed the type, shape or sharding of {name}; do that before it")
         return tensors
+
+
+def _arrived(arriving: deque[tuple[str, _Block, Callable[[], Any]]], left: int) -> Iterator[tuple[str, _Block, Any]]:
+    while len(arriving) > left:
+        name, block, await_values = arriving.popleft()
+        yield name, block, await_values()
 
 
 def _forms(tensors: Mapping[str, Any]) -> dict[str, tuple[Any, ...]]:
