@@ -75,6 +75,21 @@ def test_a_job_is_admitted_as_a_whole_when_another_is_suspended(cluster, home, t
     wait_until(lambda: not cluster.api.call("GET", queue)["status"].get("reservingWorkloads"), "a free quota")
 
 
+def test_a_client_of_two_nodes_gets_the_gpus_of_both_or_none(cluster, home):
+    on_gpus = {"gpus": 2, "device": "CPU", **NEVER_STARTS}
+    cluster.submit(home, queued(a_job("first", clients=1, group=on_gpus)))
+    until_workload(cluster, home, "first", "Admitted")
+
+    sharded = on_gpus | {"trainer": "train.py", "nodes": 2}
+    cluster.submit(home, queued(a_job("second", clients=1, group=sharded, evaluation={"modes": []})))
+
+    assert sum(until_workload(cluster, home, "second", "QuotaReserved", "False")) == 2
+    assert gated(cluster, home, "second") == ["client", "client"]  # although one node would fit
+    cluster.change(home, "first", suspend=True)
+    assert sum(until_workload(cluster, home, "second", "Admitted")) == 2
+    cluster.until(home, "second", lambda _: not gated(cluster, home, "second"), "both pods without their gates")
+
+
 def test_a_preempted_job_returns_with_the_digest_of_an_undisturbed_one(cluster, home, tmp_path):
     low, high = (a_steered_job(name, tmp_path / name, group={"gpus": 2, "device": "CPU"}) for name in ("low", "high"))
     hold(tmp_path / "low", 2)
