@@ -4,19 +4,18 @@ import os
 import shutil
 from pathlib import Path
 
-from bench.features.inputs import ROUNDS, group, manifest, perceptrons, repository, sharded_group, variants
+from bench.features.inputs import ROUNDS, group, perceptrons, repository, sharded_group, variants
 from bench.features.namespace import HOST_VARIABLE, Namespace, new_namespace
-from bench.features.timing import FEDJOB, Timer, python, run
+from bench.features.timing import Timer, python
 
 
 def cluster_jobs(timer: Timer) -> None:
     """The features of `jobs` and `faults`."""
     clients = group(is_large=timer.is_large)
     with new_namespace() as space:
-        timer.floor("lossless job: fedjob run", [FEDJOB, "run", manifest("local", clients)])
-        space.submit_both(timer, "lossless", clients)
-        code = space.code_of("lossless")
+        code = space.stored_code(clients)
         timer.floor("lossless job: kubectl apply", *space.applied("plain", clients, code=code))
+        space.submit_both(timer, "lossless", clients)
         for name, changed, fields in variants(is_large=timer.is_large):
             timer.time(f"{name}: kubectl apply", *space.applied(name, changed, code=code, **fields))
         faster = group(is_large=timer.is_large, rate="2")
@@ -56,8 +55,6 @@ def cluster_code(timer: Timer) -> None:
 def cluster_nodes(timer: Timer) -> None:
     """The job of `nodes`. The cluster needs the image with PyTorch."""
     client = sharded_group(is_large=timer.is_large)
-    run([FEDJOB, "check", manifest("local", client)])  # fills the caches
     with new_namespace() as space:
-        timer.floor("nodes: fedjob run", [FEDJOB, "run", manifest("local", client)])
+        timer.floor("nodes: kubectl apply", *space.applied("applied", client, code=space.stored_code(client)))
         space.submit_both(timer, "nodes", client)
-        timer.time("nodes: kubectl apply", *space.applied("applied", client, code=space.code_of("nodes")))

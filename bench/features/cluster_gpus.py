@@ -17,8 +17,7 @@ def giving_way(timer: Timer) -> None:
     """A job beside an older one that holds all four GPUs of the cluster, and cannot train."""
     clients = group(is_large=timer.is_large) | ONE_GPU
     with new_namespace() as space:
-        run(space.fedjob("submit", manifest("first", clients, rounds=0), "--watch"))
-        code = space.code_of("first")
+        code = space.stored_code(clients)
         timer.floor("a job alone: kubectl apply", *space.applied("alone", clients, code=code))
         run(space.apply("greedy", clients | {"replicas": GPUS + 1}, code=code))
         run(space.wait("fj/greedy", f"jsonpath={{.status.clients.ready}}={GPUS}"))
@@ -30,8 +29,7 @@ def kueue(timer: Timer) -> None:
     client = sharded_group(is_large=timer.is_large) | ONE_GPU
     with new_namespace() as space:
         run(space.kubectl("apply", f"--filename={ROOT / 'examples/70-kueue/queue.yaml'}"))
-        run(space.fedjob("submit", manifest("first", client), "--set=spec.suspend=true"))
-        code = space.code_of("first")
+        code = space.stored_code(client)
         timer.floor("without a queue: kubectl apply", *space.applied("alone", client, code=code))
         file = Path(manifest("queued", client, code=code))
         job = json.loads(file.read_bytes())

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
-from bench.features.inputs import MASKED, SITES, group, manifest, write_rows
+from bench.features.inputs import MASKED, SITES, group, write_rows
 from bench.features.namespace import Namespace, new_namespace
 from bench.features.timing import Timer, python, run
 from bench.hub.chart_site import ChartSite, chart_site
@@ -22,8 +22,7 @@ def cluster_sites(timer: Timer) -> None:
         _invite(timer, space)
     clients = group(is_large=timer.is_large)
     with new_namespace() as space, ExitStack() as stack:
-        run(space.fedjob("submit", manifest("first", clients), "--set=spec.suspend=true"))
-        code = space.code_of("first")
+        code = space.stored_code(clients)
         timer.floor("masked job without sites", *space.applied("here", clients, code=code, **MASKED))
         del clients["replicas"]
         clients["external"] = {"federation": "labs"}

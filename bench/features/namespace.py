@@ -31,9 +31,10 @@ class Namespace:
         """Return a field of an object."""
         return run(self.kubectl("get", resource, f"--output=jsonpath={{.{path}}}"))
 
-    def code_of(self, job: str) -> Any:
-        """Return the code that `submit` has stored, for a manifest of kubectl."""
-        return json.loads(self.field(f"fj/{job}", "spec.code"))
+    def stored_code(self, clients: dict[str, Any]) -> Any:
+        """Let a suspended job store the folder of the code, and return its ``spec.code`` for manifests of kubectl."""
+        run(self.fedjob("submit", manifest("code", clients, suspend=True)))
+        return json.loads(self.field("fj/code", "spec.code"))
 
     def apply(self, name: str, clients: dict[str, Any], **fields: Any) -> Command:
         """Return the command that applies a job."""
